@@ -26,8 +26,8 @@ struct csv_handles {
 };
 
 /*
- * The table checks a handle when it is added or removed, and after each callback.  No rule names `lease`: a close
- * changes it without the table's lock, and a handoff may give a share to an idle handle.
+ * The table checks a handle when it is added or removed, and after each pass of a loop.  No rule names `lease`: a
+ * close changes it without the table's lock, and a handoff may give a share to an idle handle.
  */
 const char *csv_handle_violation(const struct csv_handle *h)
 {
@@ -71,20 +71,6 @@ static void remember(struct csv_handles *t, struct csv_handle *h)
 	CSV_HANDLE_SURVIVORS(COPY_VALUE, COPY_ARRAY)
 	row.lease = h->lease ? CSV_LEASE_UNNUMBERED : 0;
 	csv_rows_put(t->rows, &h->row, &row, sizeof(row));
-}
-
-/* fn may move the handle to another inode, as a checkpoint does. */
-static void visit(struct csv_handles *t, struct csv_handle *h, void (*fn)(void *arg, struct csv_handle *h), void *arg)
-{
-	uint64_t ino = h->ref.ino;
-
-	fn(arg, h);
-	CSV_ASSERT_NO(csv_handle_violation(h));
-	remember(t, h);
-	if (h->ref.ino == ino)
-		return;
-	csv_list_del(&h->by_inode);
-	csv_list_push_back(inode_chain(t, h->ref.ino), &h->by_inode);
 }
 
 enum csv_err csv_handles_new(struct csv_handles **out)
@@ -135,26 +121,16 @@ struct csv_rows *csv_handle_rows(struct csv_handles *t)
 	return t->rows;
 }
 
-struct rival {
-	bool of_view, found;
-};
-
-static void find_rival(void *arg, struct csv_handle *h)
-{
-	struct rival *r = arg;
-
-	r->found |= h->writable && !h->revoked && (h->view_node != 0) != r->of_view;
-}
-
 bool csv_handle_reserve(struct csv_handles *t, struct csv_iref image, bool of_view)
 {
-	struct rival r = { of_view, false };
+	bool rival = false;
 
 	pthread_mutex_lock(&t->reserved);
-	csv_handle_each_of_inode(t, image.ino, find_rival, &r);
-	if (r.found)
+	csv_handle_each_of_inode(h, t, image.ino)
+		rival |= h->writable && !h->revoked && (h->view_node != 0) != of_view;
+	if (rival)
 		csv_handle_unreserve(t);
-	return !r.found;
+	return !rival;
 }
 
 void csv_handle_unreserve(struct csv_handles *t)
@@ -217,47 +193,77 @@ unsigned csv_handle_count(struct csv_handles *t)
 	return n;
 }
 
-void csv_handle_each(struct csv_handles *t, void (*fn)(void *arg, struct csv_handle *h), void *arg)
+struct csv_handle_walk csv_handle_walk_begin(struct csv_handles *t, enum csv_handle_set set, uint64_t key)
 {
+	struct csv_handle_walk w = { .t = t, .set = set, .key = key };
+
+	if (set == CSV_HANDLES_ALL)
+		w.chain = t->bucket;
+	else
+		w.chain = set == CSV_HANDLES_OF_INODE ? inode_chain(t, key) : &t->by_process[key % BUCKETS];
+	w.last_chain = set == CSV_HANDLES_ALL ? &t->bucket[BUCKETS - 1] : w.chain;
 	pthread_mutex_lock(&t->lock);
-	for (unsigned i = 0; i < BUCKETS; i++)
-		csv_list_each_safe(struct csv_handle, handle, &t->bucket[i], link)
-			visit(t, handle, fn, arg);
-	pthread_mutex_unlock(&t->lock);
+	w.next = w.chain->next;
+	return w;
 }
 
-void csv_handle_each_of_inode(struct csv_handles *t, uint64_t ino, void (*fn)(void *arg, struct csv_handle *h),
-			      void *arg)
+struct csv_handle_walk csv_handle_walk_one(struct csv_handles *t, struct csv_handle *h)
 {
-	struct csv_list *chain = inode_chain(t, ino);
-
 	pthread_mutex_lock(&t->lock);
-	csv_list_each_safe(struct csv_handle, h, chain, by_inode) {
-		if (h->ref.ino == ino)
-			visit(t, h, fn, arg);
+	return (struct csv_handle_walk){ .t = t, .current = h, .ino = h->ref.ino };
+}
+
+/* The body may have moved the handle to another inode, as a checkpoint does. */
+static void leave_current(struct csv_handle_walk *w)
+{
+	struct csv_handle *h = w->current;
+
+	if (!h)
+		return;
+	w->current = NULL;
+	CSV_ASSERT_NO(csv_handle_violation(h));
+	remember(w->t, h);
+	if (h->ref.ino == w->ino)
+		return;
+	csv_list_del(&h->by_inode);
+	csv_list_push_back(inode_chain(w->t, h->ref.ino), &h->by_inode);
+}
+
+/* NULL: the handle only shares its chain with those of the walk. */
+static struct csv_handle *wanted(const struct csv_handle_walk *w, struct csv_list *link)
+{
+	struct csv_handle *h;
+
+	if (w->set == CSV_HANDLES_ALL)
+		return csv_list_entry(link, struct csv_handle, link);
+	if (w->set == CSV_HANDLES_OF_INODE) {
+		h = csv_list_entry(link, struct csv_handle, by_inode);
+		return h->ref.ino == w->key ? h : NULL;
 	}
-	pthread_mutex_unlock(&t->lock);
+	h = csv_list_entry(link, struct csv_handle, by_process);
+	return h->pid == w->key ? h : NULL;
 }
 
-void csv_handle_each_of_process(struct csv_handles *t, uint32_t pid, void (*fn)(void *arg, struct csv_handle *h),
-				void *arg)
+struct csv_handle *csv_handle_walk_next(struct csv_handle_walk *w)
 {
-	struct csv_list *chain = &t->by_process[pid % BUCKETS];
-
-	pthread_mutex_lock(&t->lock);
-	csv_list_each(struct csv_handle, h, chain, by_process) {
-		if (h->pid == pid)
-			visit(t, h, fn, arg);
+	leave_current(w);
+	while (!w->current) {
+		if (w->next != w->chain)
+			w->current = wanted(w, w->next);
+		else if (w->chain != w->last_chain)
+			w->next = ++w->chain;
+		else
+			return NULL;
+		w->next = w->next->next;
 	}
-	pthread_mutex_unlock(&t->lock);
+	w->ino = w->current->ref.ino;
+	return w->current;
 }
 
-void csv_handle_with(struct csv_handles *t, struct csv_handle *h, void (*fn)(void *arg, struct csv_handle *h),
-		     void *arg)
+void csv_handle_walk_end(struct csv_handle_walk *w)
 {
-	pthread_mutex_lock(&t->lock);
-	visit(t, h, fn, arg);
-	pthread_mutex_unlock(&t->lock);
+	leave_current(w);
+	pthread_mutex_unlock(&w->t->lock);
 }
 
 uint64_t csv_handle_wall_ns(uint64_t mono_ns)

@@ -76,7 +76,7 @@ struct csv_handle {
 	VALUE(idle) VALUE(writes) VALUE(bars_writers) VALUE(bars_ns) VALUE(base) VALUE(abandoned) VALUE(opened_by) \
 	VALUE(loops) VALUE(stores_tpm) VALUE(direct)
 
-/* The table writes a handle's row when it is added, and after each callback. */
+/* The table writes a handle's row when it is added, and after each pass of a loop below. */
 struct csv_handle_row {
 	struct csv_handle h;
 	uint64_t lease; /* its number or CSV_LEASE_UNNUMBERED (fs/lease/lease_rows.h); 0: the handle has no share */
@@ -122,13 +122,40 @@ bool csv_handle_may_be_closed(struct csv_handles *t, uint64_t id, unsigned ms);
 bool csv_handle_note_io(struct csv_handle *h);
 /* CLOCK_MONOTONIC, ns, as wall clock, ns since 1970. */
 uint64_t csv_handle_wall_ns(uint64_t mono_ns);
-/* Calls fn for each / for this one, under the table's lock. */
-void csv_handle_each(struct csv_handles *t, void (*fn)(void *arg, struct csv_handle *h), void *arg);
-void csv_handle_with(struct csv_handles *t, struct csv_handle *h, void (*fn)(void *arg, struct csv_handle *h), void *arg);
-/* The same for the handles of one inode, or of one process.  These do not walk the whole table. */
-void csv_handle_each_of_inode(struct csv_handles *t, uint64_t ino, void (*fn)(void *arg, struct csv_handle *h),
-			      void *arg);
-void csv_handle_each_of_process(struct csv_handles *t, uint32_t pid, void (*fn)(void *arg, struct csv_handle *h),
-				void *arg);
+
+/*
+ * Loops that declare `struct csv_handle *h`, and hold the table's lock until they are left in any way.  The body may
+ * change h, and move it to another inode.  Only the first loop walks the whole table.
+ */
+#define csv_handle_each(h, t) CSV_HANDLE_EACH(h, t, CSV_HANDLES_ALL, 0)
+#define csv_handle_each_of_inode(h, t, ino) CSV_HANDLE_EACH(h, t, CSV_HANDLES_OF_INODE, ino)
+#define csv_handle_each_of_process(h, t, pid) CSV_HANDLE_EACH(h, t, CSV_HANDLES_OF_PROCESS, pid)
+/* Runs the next statement in the same way, for a handle that the caller has. */
+#define csv_handle_with(h, t) CSV_HANDLE_SCOPE(with_handle, csv_handle_walk_one(t, h))
+
+/* ---- for the loops ---- */
+
+enum csv_handle_set { CSV_HANDLES_ALL, CSV_HANDLES_OF_INODE, CSV_HANDLES_OF_PROCESS };
+
+struct csv_handle_walk {
+	struct csv_handles *t;
+	enum csv_handle_set set;
+	uint64_t key;
+	struct csv_list *chain, *last_chain, *next;
+	struct csv_handle *current; /* NULL: none */
+	uint64_t ino;		    /* that it had before the body ran */
+	bool done;
+};
+
+struct csv_handle_walk csv_handle_walk_begin(struct csv_handles *t, enum csv_handle_set set, uint64_t key);
+struct csv_handle_walk csv_handle_walk_one(struct csv_handles *t, struct csv_handle *h);
+struct csv_handle *csv_handle_walk_next(struct csv_handle_walk *w);
+void csv_handle_walk_end(struct csv_handle_walk *w);
+
+#define CSV_HANDLE_SCOPE(w, begin) \
+	for (struct csv_handle_walk w __attribute__((cleanup(csv_handle_walk_end))) = begin; !w.done; w.done = true)
+#define CSV_HANDLE_EACH(h, t, set, key) \
+	CSV_HANDLE_SCOPE(h##_walk, csv_handle_walk_begin(t, set, key)) \
+		for (struct csv_handle *h; (h = csv_handle_walk_next(&h##_walk));)
 
 #endif

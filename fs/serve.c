@@ -85,12 +85,6 @@ static void ticker_switch(void *arg, bool on)
 	CSV_ASSERT(ticker_start(t));
 }
 
-/* The kernel drops the RELEASE requests that were on their way when the mount went. */
-static void abandon(void *arg, struct csv_handle *h)
-{
-	handle_release(arg, h);
-}
-
 /*
  * Those that were removed while they were open are freed now.  Where that would mean to wait for csvlockd, or the
  * volume is out, the next mount of the slot does it.
@@ -152,7 +146,9 @@ static enum csv_err serve(struct csv_mount *m, struct csv_mend *mend)
 	csv_reload_close(m);
 	wait_idle(m);
 	readahead_stop(m);
-	csv_handle_each(m->handles, abandon, m);
+	/* The kernel drops the RELEASE requests that were on their way when the mount went. */
+	csv_handle_each(h, m->handles)
+		handle_release(m, h);
 	wait_idle(m);
 	idle_stop(m);
 	close_directories(m);

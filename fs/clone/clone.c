@@ -62,32 +62,27 @@ static pthread_mutex_t one_job = PTHREAD_MUTEX_INITIALIZER;
 
 /* ---- the files ---- */
 
-static void set_token(void *uid, struct csv_handle *h)
-{
-	h->token_of = 1 + (uint64_t) * (uint32_t *)uid;
-}
-
 void clone_give_token(struct csv_mount *m, struct csv_handle *h, uint32_t uid)
 {
-	csv_handle_with(m->handles, h, set_token, &uid);
+	csv_handle_with(h, m->handles)
+		h->token_of = 1 + (uint64_t)uid;
 }
 
 struct search {
-	const struct job *job;
 	struct csv_iref from[CSV_CLONE_FILES_MAX], to[CSV_CLONE_FILES_MAX];
 };
 
-static void match_tokens(void *arg, struct csv_handle *h)
+static void match_tokens(const struct job *job, struct search *s)
 {
-	struct search *s = arg;
-	const struct csv_ioctl_clone *io = s->job->io;
+	const struct csv_ioctl_clone *io = job->io;
 
-	for (unsigned i = 0; h->token_of == 1 + (uint64_t)s->job->r->ctx.uid && i < io->count; i++) {
-		if (h->id == io->file[i].from && (h->flags & O_ACCMODE) != O_WRONLY)
-			s->from[i] = h->ref;
-		if (h->id == io->file[i].to && h->writable && (h->flags & O_TMPFILE) == O_TMPFILE)
-			s->to[i] = h->ref;
-	}
+	csv_handle_each(h, job->m->handles)
+		for (unsigned i = 0; h->token_of == 1 + (uint64_t)job->r->ctx.uid && i < io->count; i++) {
+			if (h->id == io->file[i].from && (h->flags & O_ACCMODE) != O_WRONLY)
+				s->from[i] = h->ref;
+			if (h->id == io->file[i].to && h->writable && (h->flags & O_TMPFILE) == O_TMPFILE)
+				s->to[i] = h->ref;
+		}
 }
 
 static enum csv_err open_files(struct job *job)
@@ -96,10 +91,8 @@ static enum csv_err open_files(struct job *job)
 	struct search *s = calloc(1, sizeof(*s));
 	enum csv_err err = s ? CSV_OK : CSV_NOMEM;
 
-	if (s) {
-		s->job = job;
-		csv_handle_each(job->m->handles, match_tokens, s);
-	}
+	if (s)
+		match_tokens(job, s);
 	for (unsigned i = 0; !err && i < job->io->count; i++) {
 		job->io->failed = i;
 		if (!s->from[i].ino || (clones && !s->to[i].ino))

@@ -96,11 +96,6 @@ static void end(fuse_req_t req, void *unused)
 	pthread_mutex_unlock(&all.lock);
 }
 
-static void mark_direct(void *unused, struct csv_handle *h)
-{
-	h->direct = true;
-}
-
 static void start(struct served *s, struct csv_handle *h, const struct csv_ioctl_queue *ask)
 {
 	const struct queue_caller caller = {
@@ -148,7 +143,8 @@ void op_ioctl_queue(fuse_req_t req, struct csv_handle *h, const void *in, size_t
 		start(s, h, in);
 		return;
 	}
-	csv_handle_with(s->m->handles, h, mark_direct, NULL);
+	csv_handle_with(h, s->m->handles)
+		h->direct = true;
 	answer(s, CSV_OK);
 }
 

@@ -79,92 +79,64 @@ void csv_mount_handle_gone(struct csv_mount *m, const struct csv_handle *h)
 	m->kind->send(m, &msg);
 }
 
-static void tell_one(void *arg, struct csv_handle *h)
-{
-	csv_mount_handle_tell(arg, h);
-}
-
 void csv_mount_handles_tell(struct csv_mount *m)
 {
 	if (in_cluster(m))
-		csv_handle_each(m->handles, tell_one, m);
+		csv_handle_each(h, m->handles)
+			csv_mount_handle_tell(m, h);
 }
 
 /* ---- what a handoff does to handles ---- */
 
-struct each {
-	struct csv_mount *m;
-	struct csv_iref image;
-	const uint8_t *id;
-	const char *vm;
-	uint32_t pid;
-	uint64_t ns;
-	bool on;
-	enum csv_handle_state state;
-	uint64_t epoch;
-};
-
-static bool meant(const struct each *e, const struct csv_handle *h)
+static bool is_of(const struct csv_handle *h, struct csv_iref image)
 {
-	return h->writable && h->image && !h->shared && h->ref.ino == e->image.ino && h->ref.gen == e->image.gen;
+	return h->ref.ino == image.ino && h->ref.gen == image.gen;
 }
 
-static void revoke_one(void *arg, struct csv_handle *h)
+static bool meant(const struct csv_handle *h, struct csv_iref image)
 {
-	const struct each *e = arg;
-
-	if (!meant(e, h) || h->revoked == e->on || (!e->on && memcmp(h->revoked_by, e->id, sizeof(h->revoked_by)) != 0))
-		return;
-	if (e->on)
-		memcpy(h->revoked_by, e->id, sizeof(h->revoked_by));
-	h->revoked = e->on;
-	if (e->on)
-		csv_info("image %llu: last I/O before the handoff at %llu ns", (unsigned long long)h->ref.ino,
-			 (unsigned long long)(h->last_io_ns ? csv_handle_wall_ns(h->last_io_ns) : 0));
+	return h->writable && h->image && !h->shared && is_of(h, image);
 }
 
 static void revoke(void *arg, struct csv_iref image, const uint8_t *id, bool on)
 {
 	struct csv_mount *m = arg;
-	struct each e = { .m = m, .image = image, .id = id, .on = on };
 
-	csv_handle_each_of_inode(m->handles, image.ino, revoke_one, &e);
-}
-
-static void ranges_one(void *arg, struct csv_handle *h)
-{
-	const struct each *e = arg;
-
-	if (!meant(e, h) || h->revoked)
-		return;
-	h->apart = e->on;
-	if (e->on)
-		csv_range_set_apart(e->m->ranges, h->id);
-	else
-		csv_range_rejoin(e->m->ranges, h->id);
+	csv_handle_each_of_inode(h, m->handles, image.ino) {
+		if (!meant(h, image) || h->revoked == on ||
+		    (!on && memcmp(h->revoked_by, id, sizeof(h->revoked_by)) != 0))
+			continue;
+		if (on)
+			memcpy(h->revoked_by, id, sizeof(h->revoked_by));
+		h->revoked = on;
+		if (on)
+			csv_info("image %llu: last I/O before the handoff at %llu ns", (unsigned long long)h->ref.ino,
+				 (unsigned long long)(h->last_io_ns ? csv_handle_wall_ns(h->last_io_ns) : 0));
+	}
 }
 
 static void ranges(void *arg, struct csv_iref image, bool gone)
 {
 	struct csv_mount *m = arg;
-	struct each e = { .m = m, .image = image, .on = gone };
 
-	csv_handle_each_of_inode(m->handles, image.ino, ranges_one, &e);
-}
-
-static void claim_one(void *arg, struct csv_handle *h)
-{
-	const struct each *e = arg;
-
-	if (h->ref.ino == e->image.ino && h->ref.gen == e->image.gen && !h->revoked && !h->closing)
-		csv_ranges_claim(e->m->ranges, h->ref.ino, h->ref.gen, h->id);
+	csv_handle_each_of_inode(h, m->handles, image.ino) {
+		if (!meant(h, image) || h->revoked)
+			continue;
+		h->apart = gone;
+		if (gone)
+			csv_range_set_apart(m->ranges, h->id);
+		else
+			csv_range_rejoin(m->ranges, h->id);
+	}
 }
 
 static void claim(void *arg, struct csv_iref image)
 {
 	struct csv_mount *m = arg;
 
-	csv_handle_each(m->handles, claim_one, &(struct each){ .m = m, .image = image });
+	csv_handle_each(h, m->handles)
+		if (is_of(h, image) && !h->revoked && !h->closing)
+			csv_ranges_claim(m->ranges, h->ref.ino, h->ref.gen, h->id);
 }
 
 bool csv_mount_brought(struct csv_mount *m, struct csv_iref image, const char *vm)
@@ -176,57 +148,28 @@ bool csv_mount_brought(struct csv_mount *m, struct csv_iref image, const char *v
 	       !strcmp(vm, l.vm);
 }
 
-static void writer_one(void *arg, struct csv_handle *h)
-{
-	struct each *e = arg;
-
-	e->on |= meant(e, h) && h->pid == e->pid;
-}
-
 bool csv_mount_is_writer(struct csv_mount *m, struct csv_iref image, uint32_t pid)
 {
-	struct each e = { .m = m, .image = image, .pid = pid };
-
-	csv_handle_each_of_inode(m->handles, image.ino, writer_one, &e);
-	return e.on;
-}
-
-static bool reads_for_vm(const struct each *e, const struct csv_handle *h)
-{
-	return !h->writable && h->image && h->ref.ino == e->image.ino && h->ref.gen == e->image.gen &&
-	       csv_mount_brought(e->m, e->image, h->vm);
-}
-
-static void adopt_one(void *arg, struct csv_handle *h)
-{
-	const struct each *e = arg;
-	bool reads = reads_for_vm(e, h);
-
-	if ((!meant(e, h) && !reads) || h->lease || h->revoked || h->closing ||
-	    csv_lease_share(e->m->leases, e->image, h->vm, &h->lease) != CSV_OK || reads)
-		return;
-	memcpy(h->handoff, e->id, sizeof(h->handoff));
-	h->handoff_ns = e->ns;
-	h->trace_first = true;
+	csv_handle_each_of_inode(h, m->handles, image.ino)
+		if (meant(h, image) && h->pid == pid)
+			return true;
+	return false;
 }
 
 static void adopt(void *arg, struct csv_iref image, const uint8_t *id, uint64_t ordered_ns)
 {
 	struct csv_mount *m = arg;
-	struct each e = { .m = m, .image = image, .id = id, .ns = ordered_ns };
 
-	csv_handle_each_of_inode(m->handles, image.ino, adopt_one, &e);
-}
+	csv_handle_each_of_inode(h, m->handles, image.ino) {
+		bool reads = !h->writable && h->image && is_of(h, image) && csv_mount_brought(m, image, h->vm);
 
-static void join_one(void *arg, struct csv_handle *h)
-{
-	struct each *e = arg;
-
-	if (!h->lease)
-		(void)csv_lease_share(e->m->leases, h->ref, h->vm, &h->lease);
-	else if (csv_lease_has_left(h->lease, h->revoked_by))
-		h->revoked = true;
-	e->on = h->lease && !h->revoked;
+		if ((!meant(h, image) && !reads) || h->lease || h->revoked || h->closing ||
+		    csv_lease_share(m->leases, image, h->vm, &h->lease) != CSV_OK || reads)
+			continue;
+		memcpy(h->handoff, id, sizeof(h->handoff));
+		h->handoff_ns = ordered_ns;
+		h->trace_first = true;
+	}
 }
 
 static void trace_first(struct csv_mount *m, struct csv_handle *h)
@@ -237,61 +180,51 @@ static void trace_first(struct csv_mount *m, struct csv_handle *h)
 
 void csv_mount_handle_join(struct csv_mount *m, struct csv_handle *h)
 {
-	struct each e = { .m = m };
+	bool leased = false;
 
 	if (!in_cluster(m) || !h->image || !h->writable || h->shared)
 		return;
-	csv_handle_with(m->handles, h, join_one, &e);
-	if (e.on)
+	csv_handle_with(h, m->handles) {
+		if (!h->lease)
+			(void)csv_lease_share(m->leases, h->ref, h->vm, &h->lease);
+		else if (csv_lease_has_left(h->lease, h->revoked_by))
+			h->revoked = true;
+		leased = h->lease && !h->revoked;
+	}
+	if (leased)
 		trace_first(m, h);
-}
-
-static void close_one(void *arg, struct csv_handle *h)
-{
-	h->closing = true;
 }
 
 void csv_mount_handle_closes(struct csv_mount *m, struct csv_handle *h)
 {
 	if (!h->image)
 		return;
-	csv_handle_with(m->handles, h, close_one, NULL);
+	csv_handle_with(h, m->handles)
+		h->closing = true;
 	if (in_cluster(m) && h->last_io_ns)
 		csv_handoffs_closed(m->handoffs, h->ref.ino, h->last_io_ns);
-}
-
-static void last_io_one(void *arg, struct csv_handle *h)
-{
-	struct each *e = arg;
-
-	if (meant(e, h) && h->last_io_ns > e->ns)
-		e->ns = h->last_io_ns;
 }
 
 static uint64_t last_io(void *arg, struct csv_iref image)
 {
 	struct csv_mount *m = arg;
-	struct each e = { .m = m, .image = image };
+	uint64_t ns = 0;
 
-	csv_handle_each_of_inode(m->handles, image.ino, last_io_one, &e);
-	return e.ns;
-}
-
-static void count_one(void *arg, struct csv_handle *h)
-{
-	struct each *e = arg;
-
-	if (h->image && h->ref.ino == e->image.ino && h->ref.gen == e->image.gen && !h->revoked)
-		e->epoch += e->vm ? !strcmp(h->vm, e->vm) : h->writable;
+	csv_handle_each_of_inode(h, m->handles, image.ino)
+		if (meant(h, image) && h->last_io_ns > ns)
+			ns = h->last_io_ns;
+	return ns;
 }
 
 static unsigned opened(void *arg, struct csv_iref image, const char *vm)
 {
 	struct csv_mount *m = arg;
-	struct each e = { .m = m, .image = image, .vm = vm };
+	unsigned count = 0;
 
-	csv_handle_each_of_inode(m->handles, image.ino, count_one, &e);
-	return (unsigned)e.epoch;
+	csv_handle_each_of_inode(h, m->handles, image.ino)
+		if (h->image && is_of(h, image) && !h->revoked)
+			count += vm ? !strcmp(h->vm, vm) : h->writable;
+	return count;
 }
 
 void csv_mount_first_io(struct csv_mount *m, const struct csv_handle *h)
@@ -300,20 +233,13 @@ void csv_mount_first_io(struct csv_mount *m, const struct csv_handle *h)
 		csv_handoffs_first_io(m->handoffs, h->handoff, h->handoff_ns);
 }
 
-static void state_one(void *arg, struct csv_handle *h)
-{
-	const struct each *e = arg;
-
-	if (meant(e, h) && (!h->revoked || e->state == CSV_HANDLE_REVOKED))
-		tell(e->m, h, e->state, e->epoch);
-}
-
 static void state(void *arg, struct csv_iref image, enum csv_handle_state s, uint64_t epoch)
 {
 	struct csv_mount *m = arg;
-	struct each e = { .m = m, .image = image, .state = s, .epoch = epoch };
 
-	csv_handle_each_of_inode(m->handles, image.ino, state_one, &e);
+	csv_handle_each_of_inode(h, m->handles, image.ino)
+		if (meant(h, image) && (!h->revoked || s == CSV_HANDLE_REVOKED))
+			tell(m, h, s, epoch);
 }
 
 static enum csv_err quiet(void *arg, const struct csv_iref *images, unsigned n, uint64_t until_ns)

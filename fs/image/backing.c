@@ -36,24 +36,9 @@ static bool has_needless_share(const struct csv_handle *h)
 
 /* ---- giving the lease up ---------------------------------------------------------------- */
 
-/* The handle may be closed at any time, so the request knows it by its number. */
-struct step {
-	struct csv_freq *r;
-	bool give_up; /* in: take the share out of the handle */
-	bool due;     /* out: the handle is there and has a needless share */
-};
-
-static void step_handle(void *arg, struct csv_handle *h)
+/* With the table's lock. */
+static void take_share_out(struct csv_freq *r, struct csv_handle *h)
 {
-	struct step *s = arg;
-	struct csv_freq *r = s->r;
-
-	if (h->id != r->u.backing.handle)
-		return;
-	s->due = has_needless_share(h) && h->ref.ino == r->ref.ino;
-	h->settling = s->due && !s->give_up;
-	if (!s->due || !s->give_up)
-		return;
 	if (!h->uses && csv_vm_is_name(h->vm)) {
 		csv_hold_pin(&r->op, csv_res_use(h->ref.ino));
 		h->uses = true;
@@ -68,6 +53,25 @@ static void step_handle(void *arg, struct csv_handle *h)
 	csv_mount_handle_tell(r->m, h);
 }
 
+/*
+ * Whether the handle is there and has a needless share.  With `give_up` the request gets that share.  The handle may be
+ * closed at any time, so the request knows it by its number.
+ */
+static bool step_handle(struct csv_freq *r, bool give_up)
+{
+	bool due = false;
+
+	csv_handle_each(h, r->m->handles) {
+		if (h->id != r->u.backing.handle)
+			continue;
+		due = has_needless_share(h) && h->ref.ino == r->ref.ino;
+		h->settling = due && !give_up;
+		if (due && give_up)
+			take_share_out(r, h);
+	}
+	return due;
+}
+
 static enum csv_err close_body(struct csv_freq *r)
 {
 	return r->view.held ? r->m->view_ops->stop_writing(r, r->view.held) : freq_unlease(r);
@@ -76,18 +80,15 @@ static enum csv_err close_body(struct csv_freq *r)
 static enum csv_err give_up_body(struct csv_freq *r)
 {
 	struct csv_handoffs *hs = r->m->handoffs;
-	struct step s = { .r = r };
 
-	csv_handle_each(r->m->handles, step_handle, &s);
-	if (!s.due)
+	if (!step_handle(r, false))
 		return CSV_OK;
 	CSV_STOP("IDLE", "settling");
 	/* A handoff that has the file in its plan decides about the lease until it is over. */
 	if (r->pauses < SETTLE_PAUSES || (hs && !csv_handoffs_may_take(hs, r->ref.ino)))
 		return freq_pause(r);
 	TRY(csv_hold(&r->op, csv_res_use(r->ref.ino), CSV_PR));
-	s.give_up = true;
-	csv_handle_each(r->m->handles, step_handle, &s);
+	step_handle(r, true);
 	if (!r->lease)
 		return CSV_OK;
 	CSV_STOP("IDLE", "unflushed");
@@ -96,7 +97,7 @@ static enum csv_err give_up_body(struct csv_freq *r)
 }
 
 /* With the table's lock.  Without memory the lease stays until the handle is closed. */
-static void give_up_if_needless(void *m, struct csv_handle *h)
+static void give_up_if_needless(struct csv_mount *m, struct csv_handle *h)
 {
 	struct csv_freq *r = has_needless_share(h) && !h->settling ? freq_new_own(m, give_up_body) : NULL;
 
@@ -111,7 +112,8 @@ static void give_up_if_needless(void *m, struct csv_handle *h)
 
 void backing_resume(struct csv_mount *m)
 {
-	csv_handle_each(m->handles, give_up_if_needless, m);
+	csv_handle_each(h, m->handles)
+		give_up_if_needless(m, h);
 }
 
 /* ---- taking it ---------------------------------------------------------------------------- */
@@ -134,26 +136,15 @@ static enum csv_err mark_body(struct csv_freq *r)
 	return FREQ_LATER;
 }
 
-static void forget_writes(void *arg, struct csv_handle *h)
-{
-	h->writes = false;
-}
-
 static void taken(struct csv_freq *r)
 {
 	if (r->u.backing.err != CSV_OK)
-		csv_handle_with(r->m->handles, r->handle, forget_writes, NULL);
+		csv_handle_with(r->handle, r->m->handles)
+			r->handle->writes = false;
 	r->u.backing.go(r->u.backing.arg, r->u.backing.err);
 }
 
 /* ---- locks -------------------------------------------------------------------------------- */
-
-struct change {
-	struct csv_mount *m;
-	const struct csv_brl *lock;
-	uint64_t now_ns;
-	bool take; /* out */
-};
 
 static void note_byte(const struct csv_brl *lock, uint64_t byte, bool *locked)
 {
@@ -163,31 +154,26 @@ static void note_byte(const struct csv_brl *lock, uint64_t byte, bool *locked)
 		*locked = true;
 }
 
-/* `take` does not depend on h->writes, which a crashed csvfs may have set for this very request. */
-static void note_lock(void *arg, struct csv_handle *h)
-{
-	struct change *c = arg;
-	bool will_write = false;
-
-	if (!h->bars_writers)
-		h->bars_ns = c->now_ns;
-	note_byte(c->lock, QEMU_WRITES, &will_write);
-	note_byte(c->lock, QEMU_WRITES, &h->writes);
-	note_byte(c->lock, NO_WRITERS_BYTE, &h->bars_writers);
-	c->take = will_write && h->writable && !h->revoked && (h->idle || !h->image);
-	give_up_if_needless(c->m, h);
-}
-
 void backing_before_lock(struct csv_mount *m, const struct csv_brl *lock, uint32_t thread,
 			 void (*go)(void *arg, enum csv_err err), void *arg)
 {
 	struct csv_handle *h = csv_handle_find(m->handles, lock->handle);
-	struct change c = { .m = m, .lock = lock, .now_ns = m->fs.env->mono_ns(m->fs.env) };
+	uint64_t now_ns = m->fs.env->mono_ns(m->fs.env);
+	bool will_write = false, take = false;
 	struct csv_freq *r;
 
-	csv_handle_with(m->handles, h, note_lock, &c);
+	csv_handle_with(h, m->handles) {
+		if (!h->bars_writers)
+			h->bars_ns = now_ns;
+		note_byte(lock, QEMU_WRITES, &will_write);
+		note_byte(lock, QEMU_WRITES, &h->writes);
+		note_byte(lock, NO_WRITERS_BYTE, &h->bars_writers);
+		/* `take` does not depend on h->writes, which a crashed csvfs may have set for this very request. */
+		take = will_write && h->writable && !h->revoked && (h->idle || !h->image);
+		give_up_if_needless(m, h);
+	}
 	CSV_STOP("SETLK", "noted");
-	if (!c.take || (!h->image && !csv_program_is_qemu((pid_t)thread))) {
+	if (!take || (!h->image && !csv_program_is_qemu((pid_t)thread))) {
 		go(arg, CSV_OK);
 		return;
 	}

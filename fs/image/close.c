@@ -129,13 +129,9 @@ void handle_release(struct csv_mount *m, struct csv_handle *h)
 	start_release(r, h);
 }
 
-static void mark_abandoned(void *arg, struct csv_handle *h)
-{
-	h->abandoned = true;
-}
-
 void handle_abandon(struct csv_mount *m, struct csv_handle *h)
 {
-	csv_handle_with(m->handles, h, mark_abandoned, NULL);
+	csv_handle_with(h, m->handles)
+		h->abandoned = true;
 	handle_release(m, h);
 }

@@ -71,31 +71,20 @@ bool disk_is_opened(struct csv_freq *r)
 	return access == O_RDWR && !(flags & O_NOFOLLOW) && freq_role(r) == CSV_PROGRAM_QEMU;
 }
 
-struct writer {
-	struct csv_iref ref;
-	uint32_t except, pid; /* processes; pid 0: none was found */
-};
-
-static void find_writer(void *arg, struct csv_handle *h)
-{
-	struct writer *w = arg;
-
-	if (h->writable && h->pid != w->except)
-		w->pid = h->pid;
-}
-
 /* BUSY: another process of this node is writing the file, for example a copy that has not finished. */
 static enum csv_err check_no_writer(struct csv_freq *r)
 {
-	struct writer w = { .ref = r->attr.ref, .except = r->handle ? r->handle->pid : csv_process_of(r->pid) };
+	uint32_t caller = r->handle ? r->handle->pid : csv_process_of(r->pid), other = 0;
 
-	csv_handle_each_of_inode(r->m->handles, w.ref.ino, find_writer, &w);
-	if (!w.pid)
+	csv_handle_each_of_inode(h, r->m->handles, r->attr.ref.ino)
+		if (h->writable && h->pid != caller)
+			other = h->pid;
+	if (!other)
 		return CSV_OK;
 	if (r->pauses < CLOSE_PAUSES)
 		return freq_pause(r);
 	csv_warn("inode %llu cannot become a disk of process %u: process %u has it open for writing",
-		 (unsigned long long)w.ref.ino, w.except, w.pid);
+		 (unsigned long long)r->attr.ref.ino, caller, other);
 	return CSV_BUSY;
 }
 
@@ -155,20 +144,13 @@ void disk_mark_named(struct csv_freq *r, struct csv_iref file)
 
 /* ---- write handles without a share ----------------------------------------------------- */
 
-struct late_share {
-	struct csv_freq *r;
-	char vm[CSV_VMNAME_MAX + 1];
-};
-
 /* If two writes of the handle have each taken a share, the second one stays with its request. */
-static void give_share(void *arg, struct csv_handle *h)
+static void give_share(struct csv_freq *r, struct csv_handle *h, const char vm[CSV_VMNAME_MAX + 1])
 {
-	struct late_share *s = arg;
-
 	if (!h->lease) {
-		memcpy(h->vm, s->vm, sizeof(h->vm));
-		h->lease = s->r->lease;
-		s->r->lease = NULL;
+		memcpy(h->vm, vm, sizeof(h->vm));
+		h->lease = r->lease;
+		r->lease = NULL;
 	}
 	h->idle = false;
 	h->image = true;
@@ -176,7 +158,7 @@ static void give_share(void *arg, struct csv_handle *h)
 
 enum csv_err disk_lease_late(struct csv_freq *r)
 {
-	struct late_share s = { .r = r };
+	char vm[CSV_VMNAME_MAX + 1] = "";
 
 	if (r->view.admitted || (r->handle->image && !r->handle->idle && !r->leasing))
 		return CSV_OK;
@@ -189,9 +171,10 @@ enum csv_err disk_lease_late(struct csv_freq *r)
 		return FREQ_LATER;
 	}
 	TRY(freq_lease(r));
-	csv_vm_of(r->m->vms, r->pid, s.vm);
-	csv_handle_with(r->m->handles, r->handle, give_share, &s);
-	csv_stats_open(&r->m->stats, &r->handle->stats, s.vm, r->handle->pid, r->ref.ino);
+	csv_vm_of(r->m->vms, r->pid, vm);
+	csv_handle_with(r->handle, r->m->handles)
+		give_share(r, r->handle, vm);
+	csv_stats_open(&r->m->stats, &r->handle->stats, vm, r->handle->pid, r->ref.ino);
 	csv_mount_handle_tell(r->m, r->handle);
 	return CSV_OK;
 }

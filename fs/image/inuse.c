@@ -30,23 +30,18 @@ struct users {
 	char other[CSV_VMNAME_MAX + 1];	 /* another named VM whose RELEASE has not come; empty: none */
 };
 
-static void note_user(void *arg, struct csv_handle *h)
-{
-	struct users *u = arg;
-
-	if (!h->image || h->revoked || h->closing || !csv_vm_is_name(h->vm))
-		return;
-	if (!strcmp(h->vm, u->caller))
-		u->inside = true;
-	else
-		memcpy(u->other, h->vm, sizeof(u->other));
-}
-
 static void find_users(struct csv_freq *r, struct csv_iref file, struct users *u)
 {
 	*u = (struct users){ .file = file };
 	csv_vm_of(r->m->vms, r->pid, u->caller);
-	csv_handle_each_of_inode(r->m->handles, file.ino, note_user, u);
+	csv_handle_each_of_inode(h, r->m->handles, file.ino) {
+		if (!h->image || h->revoked || h->closing || !csv_vm_is_name(h->vm))
+			continue;
+		if (!strcmp(h->vm, u->caller))
+			u->inside = true;
+		else
+			memcpy(u->other, h->vm, sizeof(u->other));
+	}
 }
 
 /* vm and node may be empty. */

@@ -8,17 +8,13 @@
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
 
-static void note_loop(void *found, struct csv_handle *h)
-{
-	*(bool *)found |= h->loops && h->lease;
-}
-
 /* A loop device sees nothing beyond its size, so qemu-img may grow its file under the same lease. */
 static bool grows_loop_image(struct csv_freq *r)
 {
 	bool found = false;
 
-	csv_handle_each_of_inode(r->m->handles, r->attr.ref.ino, note_loop, &found);
+	csv_handle_each_of_inode(h, r->m->handles, r->attr.ref.ino)
+		found |= h->loops && h->lease;
 	return found && freq_role(r) == CSV_PROGRAM_GROW;
 }
 

@@ -91,12 +91,6 @@ enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool uses)
 	return CSV_OK;
 }
 
-static void note_writer(void *pid, struct csv_handle *h)
-{
-	if (h->writes && h->pid == *(uint32_t *)pid)
-		*(uint32_t *)pid = 0;
-}
-
 /*
  * A QEMU keeps its -incoming for life.  One that has locked any disk for writing has had its guest.  So has one that
  * has this image open for writing, and it is giving the image away.
@@ -110,7 +104,9 @@ static bool awaits_guest(struct csv_freq *r)
 	pid = csv_process_of(r->pid);
 	if (csv_mount_is_writer(r->m, r->attr.ref, pid))
 		return false;
-	csv_handle_each(r->m->handles, note_writer, &pid);
+	csv_handle_each(h, r->m->handles)
+		if (h->writes && h->pid == pid)
+			return false;
 	return pid && !csv_program_runs_guest((pid_t)pid);
 }
 

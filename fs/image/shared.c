@@ -129,12 +129,6 @@ void shared_unpin(struct csv_mount *m, const struct csv_handle *h)
 /* Of several private disks, the one with the highest value is the escort. */
 enum standing { NO_DISK, LEASED, ARMED, REVOKED };
 
-struct escort {
-	struct csv_data *data;
-	enum standing standing;
-	struct csv_file *file; /* held; NULL with NO_DISK */
-};
-
 static enum standing standing_of(const struct csv_handle *h)
 {
 	if (!h->writable || !h->image || h->shared || h->idle || h->closing)
@@ -142,30 +136,28 @@ static enum standing standing_of(const struct csv_handle *h)
 	return h->revoked ? REVOKED : h->lease ? LEASED : ARMED;
 }
 
-static void consider(void *arg, struct csv_handle *h)
-{
-	struct escort *e = arg;
-	enum standing standing = standing_of(h);
-
-	if (standing <= e->standing)
-		return;
-	if (e->file)
-		csv_file_put(e->data, e->file);
-	e->standing = standing;
-	e->file = h->file;
-	csv_file_hold(e->data, e->file);
-}
-
 /* The escort becomes r->file, so it is held until the request ends. */
 static enum standing find_escort(struct csv_freq *r)
 {
-	struct escort e = { .data = r->m->data };
+	struct csv_data *data = r->m->data;
+	enum standing best = NO_DISK;
+	struct csv_file *file = NULL;
 
-	csv_handle_each_of_process(r->m->handles, r->handle->pid, consider, &e);
+	csv_handle_each_of_process(h, r->m->handles, r->handle->pid) {
+		enum standing standing = standing_of(h);
+
+		if (standing <= best)
+			continue;
+		if (file)
+			csv_file_put(data, file);
+		best = standing;
+		file = h->file;
+		csv_file_hold(data, file);
+	}
 	if (r->file)
-		csv_file_put(e.data, r->file);
-	r->data.escort = r->file = e.file;
-	return e.standing;
+		csv_file_put(data, r->file);
+	r->data.escort = r->file = file;
+	return best;
 }
 
 static uint64_t escort_inode(const struct csv_freq *r)

@@ -38,10 +38,8 @@ struct lock_test {
 	enum csv_err result;
 };
 
-static void note_handle(void *arg, struct csv_handle *h)
+static void note_handle(struct process *p, const struct csv_handle *h)
 {
-	struct process *p = arg;
-
 	if (!h->image)
 		return;
 	if (h->ref.ino != p->ino) {
@@ -52,14 +50,6 @@ static void note_handle(void *arg, struct csv_handle *h)
 	p->has_overlay |= h->bars_writers && p->now_ns > h->bars_ns + BACKING_NS;
 	if (h->base > p->base)
 		p->base = h->base;
-}
-
-static void set_base(void *arg, struct csv_handle *h)
-{
-	const struct process *p = arg;
-
-	if (h->ref.ino == p->ino)
-		h->base = p->base;
 }
 
 static void on_tested(struct csv_range_req *range, enum csv_err err)
@@ -107,7 +97,8 @@ enum csv_err stale_check_open(struct csv_freq *r, bool writes)
 	if (!r->m->handoffs || r->lease || r->leasing || r->attr.flags & CSV_INODE_SHARED || !freq_is_incoming(r))
 		return CSV_OK;
 	p.pid = csv_process_of(r->pid);
-	csv_handle_each_of_process(r->m->handles, p.pid, note_handle, &p);
+	csv_handle_each_of_process(h, r->m->handles, p.pid)
+		note_handle(&p, h);
 	if (!p.has_open && !has_writer(r)) {
 		enum csv_err err = test_lock(r);
 
@@ -118,7 +109,9 @@ enum csv_err stale_check_open(struct csv_freq *r, bool writes)
 	if (writes && p.base == CSV_BASE_OF_OTHERS) {
 		/* After a block commit the image is this VM's disk, which QEMU reopens without any overlay. */
 		p.base = p.has_overlay ? CSV_BASE_NO : CSV_BASE_REFUSED;
-		csv_handle_each_of_process(r->m->handles, p.pid, set_base, &p);
+		csv_handle_each_of_process(h, r->m->handles, p.pid)
+			if (h->ref.ino == p.ino)
+				h->base = p.base;
 	}
 	r->u.open.base = p.base;
 	if (!writes || p.base == CSV_BASE_NO)

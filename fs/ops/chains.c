@@ -48,18 +48,14 @@ static enum csv_err done_body(struct csv_freq *r)
 	return CSV_OK;
 }
 
-static void note_placed(void *arg, struct csv_handle *h)
-{
-	h->unplaced = false;
-}
-
 /* A program may still be writing the file, and its close must then read the headers again. */
 static void examine(struct csv_mount *m, struct csv_iref file, struct csv_iref folder, const char *name,
 		    enum relation_mode mode)
 {
 	if (relation_is_child_name(name)) {
 		report(file, relation_name(m, file, folder, name));
-		csv_handle_each_of_inode(m->handles, file.ino, note_placed, NULL);
+		csv_handle_each_of_inode(h, m->handles, file.ino)
+			h->unplaced = false;
 	}
 	report(file, relation_update(m, file, mode));
 	report(file, relation_offer_name(m, name));
@@ -422,11 +418,6 @@ enum csv_err chains_renamed(struct csv_freq *r, const struct csv_rename *mv, boo
 
 /* ---- CSV_IOC_CHAIN ---- */
 
-static void set_maintains(void *arg, struct csv_handle *h)
-{
-	h->maintains = true;
-}
-
 static enum csv_err relink_job(struct csv_freq *r)
 {
 	enum csv_err err = relation_update(r->m, r->ref, RELATION_RELINK);
@@ -465,7 +456,8 @@ void chains_ioctl_start(struct csv_freq *r, struct csv_handle *h, uint32_t op)
 {
 	freq_set_handle(r, h);
 	if (op == CSV_CHAIN_MAINTAIN)
-		csv_handle_with(r->m->handles, h, set_maintains, NULL);
+		csv_handle_with(h, r->m->handles)
+			h->maintains = true;
 	r->body = op == CSV_CHAIN_RELINK ? relink_body : op == CSV_CHAIN_CHANGE ? merge_body : done_body;
 	freq_start(r);
 }

@@ -77,34 +77,20 @@ static enum csv_err tmpfile_body(struct csv_freq *r)
 	return handle_make(r, r->attr.ref, false);
 }
 
-struct tmpfile_search {
-	struct csv_iref ref;
-	bool found;
-};
-
-static void find_tmpfile(void *arg, struct csv_handle *h)
-{
-	struct tmpfile_search *s = arg;
-
-	s->found |= h->ref.gen == s->ref.gen && (h->flags & O_TMPFILE) == O_TMPFILE;
-}
-
 /*
  * The kernel's link count can be out of date, so it may also ask to link a file that was removed, and perhaps half
  * freed.  Only a handle from O_TMPFILE shows that the file is whole, and open.I keeps it so.
  */
 enum csv_err tmpfile_hold_unnamed(struct csv_freq *r, bool *unnamed)
 {
-	struct tmpfile_search s = { .ref = r->ref };
-
 	*unnamed = false;
 	TRY(csv_getattr(&r->ctx, r->ref, &r->attr));
 	if (r->attr.nlink)
 		return CSV_OK;
 	TRY(freq_hold(r, CSV_RES_OPEN, r->ref.ino, CSV_PR));
 	TRY(freq_missing(r));
-	csv_handle_each_of_inode(r->m->handles, s.ref.ino, find_tmpfile, &s);
-	*unnamed = s.found;
+	csv_handle_each_of_inode(h, r->m->handles, r->ref.ino)
+		*unnamed |= h->ref.gen == r->ref.gen && (h->flags & O_TMPFILE) == O_TMPFILE;
 	return CSV_OK;
 }
 

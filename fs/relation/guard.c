@@ -62,36 +62,19 @@ enum csv_err relation_refuse(struct csv_freq *r, const struct relation_list *chi
 
 #define FRESH_SIZE (1u << 20) /* a new qcow2 image is smaller */
 
-struct maintainer {
-	uint32_t pid;
-	bool found;
-};
-
-static void find_plain_writer(void *arg, struct csv_handle *h)
-{
-	struct maintainer *w = arg;
-
-	w->found |= h->writable && !h->view && h->pid == w->pid;
-}
-
 /*
  * csvadm vhd merge of release 0.2.0 does not announce itself, but has a child open for writing.  It refuses by itself
  * to ruin another child.
  */
 static bool caller_merges(struct csv_freq *r, const struct relation_list *children)
 {
-	struct maintainer w = { .pid = csv_process_of(r->pid) };
+	uint32_t pid = csv_process_of(r->pid);
+	bool found = false;
 
 	for (size_t i = 0; i < children->count; i++)
-		csv_handle_each_of_inode(r->m->handles, children->refs[i].ino, find_plain_writer, &w);
-	return w.found && freq_role(r) == CSV_PROGRAM_CSVADM;
-}
-
-static void find_user(void *arg, struct csv_handle *h)
-{
-	struct maintainer *w = arg;
-
-	w->found |= h->pid == w->pid;
+		csv_handle_each_of_inode(h, r->m->handles, children->refs[i].ino)
+			found |= h->writable && !h->view && h->pid == pid;
+	return found && freq_role(r) == CSV_PROGRAM_CSVADM;
 }
 
 /*
@@ -103,10 +86,12 @@ static void excuse_overlays(struct csv_freq *r, struct relation_list *overlays)
 	size_t others = 0;
 
 	for (size_t i = 0; i < overlays->count; i++) {
-		struct maintainer w = { .pid = csv_process_of(r->pid) };
+		uint32_t pid = csv_process_of(r->pid);
+		bool found = false;
 
-		csv_handle_each_of_inode(r->m->handles, overlays->refs[i].ino, find_user, &w);
-		if (!w.found)
+		csv_handle_each_of_inode(h, r->m->handles, overlays->refs[i].ino)
+			found |= h->pid == pid;
+		if (!found)
 			overlays->refs[others++] = overlays->refs[i];
 	}
 	if (freq_role(r) == CSV_PROGRAM_QEMU)
@@ -163,19 +148,14 @@ enum csv_err relation_check_childless(struct csv_freq *r)
 	return may ? job_offload(r, childless_job) : CSV_OK;
 }
 
-static void find_maintainer(void *arg, struct csv_handle *h)
-{
-	struct maintainer *w = arg;
-
-	w->found |= h->maintains && h->pid == w->pid;
-}
-
 static bool caller_maintains(struct csv_freq *r)
 {
-	struct maintainer w = { .pid = csv_process_of(r->pid) };
+	uint32_t pid = csv_process_of(r->pid);
+	bool found = false;
 
-	csv_handle_each_of_inode(r->m->handles, r->attr.ref.ino, find_maintainer, &w);
-	return w.found;
+	csv_handle_each_of_inode(h, r->m->handles, r->attr.ref.ino)
+		found |= h->maintains && h->pid == pid;
+	return found;
 }
 
 /* QEMU's drivers ignore the parent, so they read zeros for its data and write those into the child for good. */

@@ -41,7 +41,7 @@ static const struct csv_table handles_table = { "handles", sizeof(uint64_t), &la
 
 /* ---- saving ---- */
 
-static void save_handle(void *saved, struct csv_handle *h)
+static void save_handle(struct csv_state *saved, struct csv_handle *h)
 {
 	struct csv_handle_row row = { .h = *h, .has_view = h->view, .file_shared = csv_file_is_shared(h->file) };
 	const struct csv_stats_disk *disk = csv_stats_disk_of(&h->stats);
@@ -65,7 +65,8 @@ void files_save(struct csv_mount *m, struct csv_state *saved)
 	view_nodes_save(m->views, saved);
 	view_chains_save(m->views, saved);
 	csv_state_put(saved, &handles_table, csv_rows_counter(csv_handle_rows(m->handles)));
-	csv_handle_each(m->handles, save_handle, saved);
+	csv_handle_each(h, m->handles)
+		save_handle(saved, h);
 }
 
 /* ---- restoring one handle ---- */
@@ -236,12 +237,6 @@ static void close_share(struct csv_mount *m, struct csv_lease_ref *share)
 	freq_start(r);
 }
 
-static void release_if_abandoned(void *m, struct csv_handle *h)
-{
-	if (h->abandoned)
-		handle_release(m, h);
-}
-
 /* A reload has left nothing half done, so there this only drops what files_restore() has held. */
 void files_settle(struct restored_files *f)
 {
@@ -260,7 +255,9 @@ void files_settle(struct restored_files *f)
 			view_protect_parents(f->views[i]);
 		view_put(f->views[i]);
 	}
-	csv_handle_each(m->handles, release_if_abandoned, m);
+	csv_handle_each(h, m->handles)
+		if (h->abandoned)
+			handle_release(m, h);
 	backing_resume(m);
 	free(f->shares);
 	free(f->views);

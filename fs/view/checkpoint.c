@@ -333,28 +333,18 @@ static enum csv_err revert(struct ckpt_job *job)
 
 /* ---- exchange: the revert to a checkpoint that is a clone ---- */
 
-struct writer {
-	uint32_t pid;
-	bool found;
-};
-
-static void find_writer(void *arg, struct csv_handle *h)
-{
-	struct writer *w = arg;
-
-	w->found |= h->pid == w->pid && h->writable && !h->revoked && !h->view_node && (h->lease || !h->image);
-}
-
 /* The caller's lease shows that no VM writes the file, and that no other disk depends on it. */
 static enum csv_err check_exchanged(struct csv_freq *r, struct ckpt_disk *d, const char *name, struct csv_iref *ref)
 {
-	struct writer w = { .pid = csv_process_of(d->job->r->pid) };
+	uint32_t pid = csv_process_of(d->job->r->pid);
 
 	TRY(look_up_own(r, d, name, ref));
 	TRY(immutable_check(r, *ref));
 	TRY(needed_check_name(r, r->ref, name, true));
-	csv_handle_each_of_inode(r->m->handles, ref->ino, find_writer, &w);
-	return w.found ? CSV_OK : csv_fail(&d->why, CSV_BUSY, "try again", "another program has replaced %.100s", name);
+	csv_handle_each_of_inode(h, r->m->handles, ref->ino)
+		if (h->pid == pid && h->writable && !h->revoked && !h->view_node && (h->lease || !h->image))
+			return CSV_OK;
+	return csv_fail(&d->why, CSV_BUSY, "try again", "another program has replaced %.100s", name);
 }
 
 static enum csv_err check_pair_body(struct csv_freq *r)

@@ -154,31 +154,21 @@ enum csv_err ckpt_exchange(struct ckpt_disk *disks, unsigned n)
 
 /* ---- handles ---- */
 
-struct writers {
-	const struct csv_view *view;
-	bool live, leaving;
-};
-
-static void note_writer(void *arg, struct csv_handle *h)
-{
-	struct writers *w = arg;
-
-	if (h->view != w->view || !h->writable || h->revoked)
-		return;
-	if (h->closing || h->idle || !h->lease)
-		w->leaving = true;
-	else
-		w->live = true;
-}
-
 enum csv_err ckpt_check_writers(struct ckpt_disk *d)
 {
-	struct writers w = { .view = d->view };
+	bool live = false, leaving = false;
 
-	csv_handle_each(d->job->m->handles, note_writer, &w);
-	if (!w.live)
+	csv_handle_each(h, d->job->m->handles) {
+		if (h->view != d->view || !h->writable || h->revoked)
+			continue;
+		if (h->closing || h->idle || !h->lease)
+			leaving = true;
+		else
+			live = true;
+	}
+	if (!live)
 		return csv_fail(&d->why, CSV_BUSY, "try again", "its raw view is no longer open for writing");
-	return w.leaving ? CSV_AGAIN : CSV_OK;
+	return leaving ? CSV_AGAIN : CSV_OK;
 }
 
 static void move_pin(struct csv_mount *m, struct csv_res from, struct csv_res to)
@@ -191,9 +181,8 @@ static void move_pin(struct csv_mount *m, struct csv_res from, struct csv_res to
  * A write handle that has begun to close since the check waits for the pause, and so it must move.  A read handle does
  * not wait, and gives up what it has.
  */
-static void move_handle(void *arg, struct csv_handle *h)
+static void move_handle(const struct ckpt_disk *d, struct csv_handle *h)
 {
-	const struct ckpt_disk *d = arg;
 	const struct chain_file *to = d->view->top;
 	struct csv_mount *m = d->job->m;
 
@@ -232,7 +221,8 @@ static void move_view(struct ckpt_disk *d, struct csv_vhd *(*apply)(struct ckpt_
 	pthread_mutex_unlock(&v->loading);
 	(void)view_note_size(v, NULL); /* csvlockd must learn whether the disk is a fixed VHD now */
 	CSV_STOP("CHECKPOINT", "nodes");
-	csv_handle_each(v->m->handles, move_handle, d);
+	csv_handle_each(h, v->m->handles)
+		move_handle(d, h);
 	CSV_STOP("CHECKPOINT", "handles");
 	view_remember(v);
 	chain_file_unpin(v->top, CHAIN_PIN_USE);

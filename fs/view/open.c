@@ -145,22 +145,15 @@ static enum csv_err attach(struct csv_freq *r, struct csv_view *v, struct csv_wh
 	return err == CSV_OK ? check_container(r, v, why) : err;
 }
 
-struct attaching {
-	struct csv_view *view;
-	uint64_t node;
-};
-
 /* V8: a checkpoint moves the nodes and then the handles, so an open that it has missed finds its node changed. */
-static void give_view(void *arg, struct csv_handle *h)
+static void give_view(struct csv_view *v, uint64_t node, struct csv_handle *h)
 {
-	const struct attaching *a = arg;
-	struct csv_view *v = a->view;
 	bool current;
 
 	pthread_mutex_lock(&v->m->views->lock);
 	current = chain_same_file(v->ref, h->ref);
 	pthread_mutex_unlock(&v->m->views->lock);
-	if (!current || !chain_same_file(view_node_ref(v->m, a->node), h->ref))
+	if (!current || !chain_same_file(view_node_ref(v->m, node), h->ref))
 		return;
 	h->view = v;
 	csv_mount_handle_tell(v->m, h);
@@ -183,7 +176,8 @@ static enum csv_err attach_job(struct csv_freq *r)
 	if (!chain_same_file(view_node_ref(r->m, r->view.node), r->handle->ref)) {
 		err = CSV_OK;
 	} else if (view_report(r->handle->ref, "open", err, &why) == CSV_OK) {
-		csv_handle_with(r->m->handles, r->handle, give_view, &(struct attaching){ v, r->view.node });
+		csv_handle_with(r->handle, r->m->handles)
+			give_view(v, r->view.node, r->handle);
 		if (r->handle->view)
 			return CSV_OK;
 	}
@@ -192,11 +186,6 @@ static enum csv_err attach_job(struct csv_freq *r)
 	/* With ENOENT the container would seem to be missing, and with ESTALE the kernel would try again. */
 	r->noent = ENOLINK;
 	return err == CSV_OK ? CSV_STALE : err == CSV_STALE ? CSV_BUSY : err;
-}
-
-static void set_shared_size(void *size, struct csv_handle *h)
-{
-	h->shared_size = *(const uint64_t *)size;
 }
 
 /* H11: a shared handle needs no engine.  It reads and writes the container, up to the footer. */
@@ -212,7 +201,8 @@ static enum csv_err attach_shared_job(struct csv_freq *r)
 	csv_why_init(&why);
 	if (err == CSV_OK)
 		err = read_size(r, name, &size, &flat);
-	csv_handle_with(r->m->handles, r->handle, set_shared_size, &size);
+	csv_handle_with(r->handle, r->m->handles)
+		r->handle->shared_size = size;
 	if (err == CSV_OK && !flat)
 		err = csv_fail(&why, CSV_INVAL, "run csvadm vhd unshare on it", "it is shared, but is no fixed VHD");
 	if (view_report(r->handle->ref, "open", err, &why) != CSV_OK)
@@ -231,30 +221,18 @@ enum csv_err view_attach(struct csv_freq *r)
 
 /* ---- closing ---- */
 
-struct other_writer {
-	const struct csv_handle *handle;
-	bool found;
-};
-
 static bool may_write(const struct csv_handle *h)
 {
 	return h->writable && h->lease && !h->revoked;
 }
 
-static void find_other_writer(void *arg, struct csv_handle *h)
-{
-	struct other_writer *w = arg;
-
-	w->found |= h != w->handle && h->view == w->handle->view && may_write(h) && !h->closing;
-}
-
 /* That writer will flush the view when it closes.  It may be a VM that has come back to this node. */
 static bool has_other_writer(struct csv_mount *m, const struct csv_handle *h)
 {
-	struct other_writer w = { .handle = h };
-
-	csv_handle_each(m->handles, find_other_writer, &w);
-	return w.found;
+	csv_handle_each(other, m->handles)
+		if (other != h && other->view == h->view && may_write(other) && !other->closing)
+			return true;
+	return false;
 }
 
 /*

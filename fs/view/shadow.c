@@ -111,18 +111,6 @@ static struct csv_iref file_of(const struct csv_shm_page *p)
 	return (struct csv_iref){ p->key[KEY_INO], (uint32_t)p->key[KEY_GEN] };
 }
 
-struct writer {
-	const struct csv_view *view;
-	bool found;
-};
-
-static void find_writer(void *arg, struct csv_handle *h)
-{
-	struct writer *w = arg;
-
-	w->found |= h->view == w->view && h->writable && h->lease && !h->revoked;
-}
-
 /* A view is flushed after its last handle has given the share up, and before the lease goes. */
 static enum csv_err own(struct csv_view *v, struct csv_why *why)
 {
@@ -133,14 +121,13 @@ static enum csv_err own(struct csv_view *v, struct csv_why *why)
 
 void view_flush_if_left(struct csv_view *v)
 {
-	struct writer w = { .view = v };
 	struct csv_why why;
 
 	if (!v->owned)
 		return;
-	csv_handle_each(v->m->handles, find_writer, &w);
-	if (w.found)
-		return;
+	csv_handle_each(h, v->m->handles)
+		if (h->view == v && h->writable && h->lease && !h->revoked)
+			return;
 	csv_why_init(&why);
 	view_pause(v);
 	view_report(v->ref, "flush", view_disown(v, !view_is_moving(v->m, v->ref), true, &why), &why);

@@ -116,14 +116,6 @@ static enum csv_err exchange_body(struct csv_freq *r)
 	return named.ino == names->replaced.ino ? CSV_OK : csv_exchange_all(&r->ctx, names, row->n, &r->tid);
 }
 
-static void move_ranges(void *view, struct csv_handle *h)
-{
-	const struct csv_view *v = view;
-
-	if (h->view == v && !h->revoked)
-		csv_range_move(v->m->ranges, h->id, h->ref.ino, h->ref.gen, h->lease != NULL);
-}
-
 static enum csv_err finish(void *arg, const void *saved, uint32_t number)
 {
 	struct csv_mount *m = arg;
@@ -136,7 +128,9 @@ static enum csv_err finish(void *arg, const void *saved, uint32_t number)
 		struct csv_view *v = view_get(m, s->to, false);
 
 		if (v && err == CSV_OK) {
-			csv_handle_each(m->handles, move_ranges, v);
+			csv_handle_each(h, m->handles)
+				if (h->view == v && !h->revoked)
+					csv_range_move(m->ranges, h->id, h->ref.ino, h->ref.gen, h->lease != NULL);
 			ckpt_record_names(m, v, s->folder, s->name, s->other);
 		} else if (v) { /* K4: the guest would write a file that does not have the disk's name. */
 			csv_error("inode %llu: its raw view fails, because its checkpoint cannot be completed: %s",

@@ -34,22 +34,12 @@ static void test_broken_handles(void **state)
 	HANDLE("closing", WRITER, .closing = true);
 }
 
-static void count(void *arg, struct csv_handle *h)
-{
-	++*(unsigned *)arg;
-}
-
-static void move_from_7_to_5000(void *arg, struct csv_handle *h)
-{
-	if (h->ref.ino == 7)
-		h->ref.ino = 5000;
-}
-
 static unsigned of_inode(struct csv_handles *t, uint64_t ino)
 {
 	unsigned n = 0;
 
-	csv_handle_each_of_inode(t, ino, count, &n);
+	csv_handle_each_of_inode(h, t, ino)
+		n++;
 	return n;
 }
 
@@ -57,8 +47,18 @@ static unsigned of_process(struct csv_handles *t, uint32_t pid)
 {
 	unsigned n = 0;
 
-	csv_handle_each_of_process(t, pid, count, &n);
+	csv_handle_each_of_process(h, t, pid)
+		n++;
 	return n;
+}
+
+/* A loop that is left early still updates its last handle, and unlocks the table. */
+static void move_one(struct csv_handles *t, uint64_t from, uint64_t to)
+{
+	csv_handle_each_of_inode(h, t, from) {
+		h->ref.ino = to;
+		return;
+	}
 }
 
 /* There are more inodes and processes than hash chains. */
@@ -76,12 +76,20 @@ static void test_visits_only_one_inode_or_process(void **state)
 		assert_int_equal(of_inode(t, i), 2);
 		assert_int_equal(of_process(t, i), 3);
 	}
-	csv_handle_each(t, move_from_7_to_5000, NULL);
+	csv_handle_each(h, t)
+		if (h->ref.ino == 7)
+			h->ref.ino = 5000;
 	assert_int_equal(of_inode(t, 7), 0);
 	assert_int_equal(of_inode(t, 5000), 2);
 	csv_handle_del(t, &handles[7]);
 	assert_int_equal(of_inode(t, 5000), 1);
 	assert_int_equal(of_process(t, 7), 2);
+	move_one(t, 8, 5001);
+	assert_int_equal(of_inode(t, 8), 1);
+	assert_int_equal(of_inode(t, 5001), 1);
+	csv_handle_with(&handles[9], t)
+		handles[9].ref.ino = 5001;
+	assert_int_equal(of_inode(t, 5001), 2);
 	csv_handles_free(t);
 }
 
