@@ -5,24 +5,23 @@
 #include <fcntl.h>
 #include <jansson.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "lib/base/log.h"
 #include "lib/text/json.h"
 #include "lib/text/number.h"
+#include "lib/vm/qcow2_header.h"
 
-#define MAGIC "QFI\xfb"
-#define EXTERNAL_DATA (1u << 2)	   /* an incompatible feature */
 #define BACKING_FORMAT 0xe2792acau /* a header extension */
 #define HEAD_MAX 65536u		   /* bytes: all that is needed lies before this offset */
-#define L1_MAX (32u << 20)	   /* bytes: QEMU's limit */
-#define BACKING_NAME_MAX 1023u
-
-/* Offsets of the header's fields. */
-enum { VERSION = 4, NAME_OFFSET = 8, NAME_LENGTH = 16, SIZE = 24, L1_ENTRIES = 36, L1_OFFSET = 40, V2_END = 72 };
-enum { FEATURES = 72, HEADER_LENGTH = 100 };
+#define V2_END 72u		   /* where the extensions of version 2 begin */
+#define HEADER_LENGTH 100u	   /* the offset of the field that says so in version 3 */
 
 struct head {
-	uint8_t bytes[HEAD_MAX];
+	union {
+		struct csv_qcow2_header h;
+		uint8_t bytes[HEAD_MAX];
+	};
 	size_t length;
 };
 
@@ -80,7 +79,7 @@ static uint64_t field(const struct head *head, uint64_t offset, unsigned size)
 /* The format of a backing file is never guessed, because a guest could forge a header in a raw one. */
 static bool states_format(const struct head *head, const char *format)
 {
-	uint64_t at = field(head, VERSION, 4) >= 3 ? field(head, HEADER_LENGTH, 4) : V2_END;
+	uint64_t at = be32toh(head->h.version) >= 3 ? field(head, HEADER_LENGTH, 4) : V2_END;
 
 	while (at + 8 <= head->length && field(head, at, 4)) {
 		uint64_t length = field(head, at + 4, 4);
@@ -95,12 +94,12 @@ static bool states_format(const struct head *head, const char *format)
 
 static void read_backing(struct csv_vm_resolver *r, const struct head *head, struct csv_qcow2 *q, const char *where)
 {
-	uint64_t offset = field(head, NAME_OFFSET, 8), length = field(head, NAME_LENGTH, 4);
+	uint64_t offset = be64toh(head->h.name_offset), length = be32toh(head->h.name_length);
 	const char *name;
 
 	if (!offset)
 		return;
-	if (!length || length > BACKING_NAME_MAX || offset > head->length || offset + length > head->length ||
+	if (!length || length > CSV_QCOW2_NAME_MAX || offset > head->length || offset + length > head->length ||
 	    memchr(head->bytes + offset, 0, length)) {
 		csv_vm_problem(r, CSV_INVAL, "%s: the name of its backing file is damaged", where);
 		return;
@@ -140,14 +139,14 @@ bool csv_qcow2_looks_unused_as_raw(const struct csv_vm_file *file)
 {
 	uint8_t sector[512];
 
-	return read_at(file, sector, sizeof(sector), 0) == sizeof(sector) && !memcmp(sector, MAGIC, 4) &&
+	return read_at(file, sector, sizeof(sector), 0) == sizeof(sector) && !memcmp(sector, CSV_QCOW2_MAGIC, 4) &&
 	       memcmp(sector + 510, "\x55\xaa", 2) != 0;
 }
 
 struct csv_qcow2 csv_qcow2_read(struct csv_vm_resolver *r, const struct csv_vm_file *file, const char *where)
 {
 	struct csv_qcow2 q = { 0 };
-	struct head head = { 0 };
+	struct head head = { .bytes = { 0 } };
 	ssize_t length;
 
 	where = csv_arena_printf(&r->arena, "%s: '%.200s'", where, file->entry->name);
@@ -157,22 +156,22 @@ struct csv_qcow2 csv_qcow2_read(struct csv_vm_resolver *r, const struct csv_vm_f
 		return q;
 	}
 	head.length = (size_t)length;
-	if (memcmp(head.bytes, MAGIC, 4) != 0) {
+	if (memcmp(head.bytes, CSV_QCOW2_MAGIC, 4) != 0) {
 		csv_vm_problem(r, CSV_INVAL, "%s: not a qcow2 image", where);
 		return q;
 	}
-	if (field(&head, VERSION, 4) >= 3 && field(&head, FEATURES, 8) & EXTERNAL_DATA)
+	if (csv_qcow2_incompatible(&head.h) & CSV_QCOW2_EXTERNAL_DATA)
 		csv_vm_problem(r, CSV_INVAL, "%s: external data files are not supported", where);
-	q.size = field(&head, SIZE, 8) & INT64_MAX;
-	q.l1_offset = field(&head, L1_OFFSET, 8);
-	q.l1_size = field(&head, L1_ENTRIES, 4) * 8;
+	q.size = be64toh(head.h.size) & INT64_MAX;
+	q.l1_offset = be64toh(head.h.l1_offset);
+	q.l1_size = (uint64_t)be32toh(head.h.l1_entries) * 8;
 	read_backing(r, &head, &q, where);
 	return q;
 }
 
 bool csv_qcow2_holds_data(const struct csv_vm_file *file, const struct csv_qcow2 *header)
 {
-	size_t size = header->l1_size < L1_MAX ? header->l1_size : L1_MAX;
+	size_t size = MIN(header->l1_size, CSV_QCOW2_L1_MAX * sizeof(uint64_t));
 	struct csv_arena arena = { 0 };
 	uint8_t *table = csv_arena_alloc(&arena, size);
 	bool found = header->l1_offset < (uint64_t)file->entry->is.st.st_size &&

@@ -5,27 +5,14 @@
  * QEMU finds a backing file by its name alone, and rewrites that name while it has the image open.  So the record is
  * compared with the header again before it stands in anybody's way.
  */
-#include <endian.h>
 #include <stdlib.h>
 
 #include "fs/relation/parents.h"
 #include "fs/relation/relation.h"
 #include "lib/base/crc32c.h"
+#include "lib/vm/qcow2_header.h"
 #include "lib/vm/view_name.h"
 #include "fs/image/immutable.h"
-
-#define BACKING_NAME_MAX 1023u
-#define L1_MAX (4u << 20) /* entries: QEMU's limit */
-
-struct header {
-	char magic[4];
-	uint32_t version;
-	uint64_t name_offset;
-	uint32_t name_length, cluster_bits;
-	uint64_t size;
-	uint32_t encryption, l1_entries;
-	uint64_t l1_offset;
-};
 
 static enum csv_err read_at(struct csv_mount *m, struct csv_iref file, void *buf, size_t len, uint64_t off)
 {
@@ -41,10 +28,11 @@ static enum csv_err read_at(struct csv_mount *m, struct csv_iref file, void *buf
 }
 
 /* FOREIGN: it is no qcow2 image with a backing file. */
-static enum csv_err read_header(struct csv_mount *m, struct csv_iref file, struct header *h)
+static enum csv_err read_header(struct csv_mount *m, struct csv_iref file, struct csv_qcow2_header *h)
 {
 	TRY(read_at(m, file, h, sizeof(*h), 0));
-	return memcmp(h->magic, "QFI\xfb", 4) != 0 || !h->name_offset || be32toh(h->name_length) > BACKING_NAME_MAX
+	return memcmp(h->magic, CSV_QCOW2_MAGIC, 4) != 0 || !h->name_offset ||
+		       be32toh(h->name_length) > CSV_QCOW2_NAME_MAX
 		   ? CSV_FOREIGN
 		   : CSV_OK;
 }
@@ -70,12 +58,12 @@ enum csv_err relation_offer_name(struct csv_mount *m, const char *name)
 /* qemu-img commit empties an overlay, and its backing file is then the disk again. */
 static bool holds_data(struct csv_mount *m, struct csv_iref file)
 {
-	struct header h;
+	struct csv_qcow2_header h;
 	uint64_t *table;
 	size_t entries;
 	bool found;
 
-	if (read_header(m, file, &h) != CSV_OK || (entries = be32toh(h.l1_entries)) > L1_MAX)
+	if (read_header(m, file, &h) != CSV_OK || (entries = be32toh(h.l1_entries)) > CSV_QCOW2_L1_MAX)
 		return true;
 	table = calloc(entries + 1, sizeof(*table));
 	found = !table || read_at(m, file, table, entries * sizeof(*table), be64toh(h.l1_offset)) != CSV_OK;
@@ -119,10 +107,10 @@ static bool takes_over(struct csv_mount *m, struct csv_iref overlay, struct csv_
 enum csv_err relation_update_overlay(struct csv_mount *m, struct csv_iref file, const struct relation_place *place,
 				     enum relation_mode mode)
 {
-	char name[BACKING_NAME_MAX + 1] = "";
+	char name[CSV_QCOW2_NAME_MAX + 1] = "";
 	struct relation old, rel = { .is_overlay = true };
 	struct found_parent found;
-	struct header h;
+	struct csv_qcow2_header h;
 	enum csv_err err = read_header(m, file, &h);
 
 	if (err == CSV_OK)

@@ -4,7 +4,6 @@
  * entries point.  The fields are those of QEMU's docs/interop/qcow2.  qemu-img map cannot serve here, because it does
  * not say where a compressed cluster lies.
  */
-#include <endian.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,29 +12,15 @@
 #include <unistd.h>
 
 #include "lib/base/try.h"
+#include "lib/vm/qcow2_header.h"
 #include "tools/csvadm/clone/diff.h"
 #include "tools/csvadm/vhd/chain.h"
 
-#define MAGIC 0x514649fbu
 #define OFFSET_MASK 0x00fffffffffffe00ull
 #define COPIED (1ull << 63)
 #define COMPRESSED (1ull << 62)
-#define EXTERNAL_DATA 4u /* incompatible features */
-#define EXTENDED_L2 16u
+#define EXTENDED_L2 16u /* incompatible features */
 #define KNOWN_FEATURES 0x1fu
-#define L1_ENTRIES_MAX (4u << 20) /* as in QEMU */
-#define BACKING_NAME_MAX 1023u
-
-struct header {
-	uint32_t magic, version;
-	uint64_t backing_off;
-	uint32_t backing_len, cluster_bits;
-	uint64_t size;
-	uint32_t encryption, l1_entries;
-	uint64_t l1_off, refcount_off;
-	uint32_t refcount_clusters, snapshots;
-	uint64_t snapshots_off, incompatible;
-};
 
 struct image {
 	int fd;
@@ -46,16 +31,16 @@ struct image {
 	bool backing_unknown;
 };
 
-static void find_backing(struct image *q, const char *path, const struct header *h)
+static void find_backing(struct image *q, const char *path, const struct csv_qcow2_header *h)
 {
-	char name[BACKING_NAME_MAX + 1] = "", real[PATH_MAX], folder[PATH_MAX], whole[2 * PATH_MAX];
-	uint32_t len = be32toh(h->backing_len);
+	char name[CSV_QCOW2_NAME_MAX + 1] = "", real[PATH_MAX], folder[PATH_MAX], whole[2 * PATH_MAX];
+	uint32_t len = be32toh(h->name_length);
 	struct stat st, own;
 
-	if (!h->backing_off || !len)
+	if (!h->name_offset || !len)
 		return;
-	q->backing_unknown = len > BACKING_NAME_MAX || pread(q->fd, name, len, (off_t)be64toh(h->backing_off)) != len ||
-			     !realpath(path, real);
+	q->backing_unknown = len > CSV_QCOW2_NAME_MAX ||
+			     pread(q->fd, name, len, (off_t)be64toh(h->name_offset)) != len || !realpath(path, real);
 	if (q->backing_unknown)
 		return;
 	csv_chain_folder(real, folder);
@@ -66,20 +51,20 @@ static void find_backing(struct image *q, const char *path, const struct header 
 
 static enum csv_err load(struct image *q, const char *path, uint64_t *size, struct csv_why *why)
 {
-	struct header h;
+	struct csv_qcow2_header h;
 	uint64_t features;
 	ssize_t bytes;
 
-	if (pread(q->fd, &h, sizeof(h), 0) != sizeof(h) || be32toh(h.magic) != MAGIC)
+	if (pread(q->fd, &h, sizeof(h), 0) != sizeof(h) || memcmp(h.magic, CSV_QCOW2_MAGIC, 4) != 0)
 		return csv_fail(why, CSV_INVAL, "leave out --qcow2", "%.160s is not a qcow2 image", path);
-	features = be32toh(h.version) > 2 ? be64toh(h.incompatible) : 0;
-	if (features & (EXTERNAL_DATA | ~(uint64_t)KNOWN_FEATURES))
+	features = csv_qcow2_incompatible(&h);
+	if (features & (CSV_QCOW2_EXTERNAL_DATA | ~(uint64_t)KNOWN_FEATURES))
 		return csv_fail(why, CSV_INVAL, "", "%.160s has an external data file or an unknown feature", path);
 	q->bits = be32toh(h.cluster_bits);
 	q->words = features & EXTENDED_L2 ? 2 : 1;
 	q->l1_entries = be32toh(h.l1_entries);
 	*size = be64toh(h.size);
-	if (q->bits < 9 || q->bits > 21 || q->l1_entries > L1_ENTRIES_MAX ||
+	if (q->bits < 9 || q->bits > 21 || q->l1_entries > CSV_QCOW2_L1_MAX ||
 	    *size > (uint64_t)q->l1_entries << (2 * q->bits - 2 - q->words))
 		return csv_fail(why, CSV_DAMAGED, "run qemu-img check", "the header of %.160s is damaged", path);
 	bytes = (ssize_t)q->l1_entries * 8;
@@ -87,7 +72,7 @@ static enum csv_err load(struct image *q, const char *path, uint64_t *size, stru
 	q->l2 = malloc(1ul << q->bits);
 	if (!q->l1 || !q->l2)
 		return CSV_NOMEM;
-	if (pread(q->fd, q->l1, (size_t)bytes, (off_t)be64toh(h.l1_off)) != bytes)
+	if (pread(q->fd, q->l1, (size_t)bytes, (off_t)be64toh(h.l1_offset)) != bytes)
 		return csv_fail(why, CSV_DAMAGED, "run qemu-img check", "cannot read the L1 table of %.160s", path);
 	find_backing(q, path, &h);
 	return CSV_OK;

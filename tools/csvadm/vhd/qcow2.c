@@ -2,7 +2,6 @@
 /* The header is described in QEMU's docs/interop/qcow2. A user may have written it, so no name in it is followed. */
 #include "tools/csvadm/vhd/qcow2.h"
 
-#include <endian.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -13,25 +12,12 @@
 #include <unistd.h>
 
 #include "lib/base/try.h"
+#include "lib/vm/qcow2_header.h"
 #include "tools/csvadm/node/child.h"
 #include "tools/csvadm/vhd/format.h"
 #include "tools/csvadm/vhd/guard.h"
 #include "tools/csvadm/vm/resize.h"
 #include "tools/csvadm/volume/clones.h"
-
-#define MAGIC "QFI\xfb"
-#define EXTERNAL_DATA 4u /* among the incompatible features */
-
-/* In big-endian order. */
-struct header {
-	char magic[4];
-	uint32_t version;
-	uint8_t before_size[16];
-	uint64_t size;
-	uint8_t before_features[40];
-	uint64_t incompatible; /* since version 3 */
-};
-static_assert(sizeof(struct header) == 80, "as on the disk");
 
 /* fdisk adds a partition table to an image that a guest uses as a raw disk, and leaves the header in place. */
 bool csv_qcow2_is_meant(const char *path, const char *given)
@@ -42,20 +28,20 @@ bool csv_qcow2_is_meant(const char *path, const char *given)
 	if (given)
 		return !strcasecmp(given, CSV_QCOW2);
 	return realpath(path, real) && csv_format_has_suffix(real, "." CSV_QCOW2) &&
-	       !csv_format_guess(real, &guess, NULL) && !memcmp(guess.head, MAGIC, 4) &&
+	       !csv_format_guess(real, &guess, NULL) && !memcmp(guess.head, CSV_QCOW2_MAGIC, 4) &&
 	       memcmp(guess.head + 510, "\x55\xaa", 2) != 0;
 }
 
 enum csv_err csv_qcow2_size(const struct csv_chain *file, uint64_t *size, struct csv_why *why)
 {
-	struct header h;
+	struct csv_qcow2_header h;
 	ssize_t length = pread(csv_vhd_file_fd(file->top.file), &h, sizeof(h), 0);
 
 	if (length < 0)
 		return csv_fail(why, csv_err_from_errno(errno), "", "cannot read the file: %m");
-	if (length < (ssize_t)sizeof(h) || memcmp(h.magic, MAGIC, sizeof(h.magic)) != 0)
+	if (length < (ssize_t)sizeof(h) || memcmp(h.magic, CSV_QCOW2_MAGIC, sizeof(h.magic)) != 0)
 		return csv_fail(why, CSV_INVAL, "leave out --format, or correct it", "the file is not a qcow2 image");
-	if (be32toh(h.version) >= 3 && be64toh(h.incompatible) & EXTERNAL_DATA)
+	if (csv_qcow2_incompatible(&h) & CSV_QCOW2_EXTERNAL_DATA)
 		return csv_fail(why, CSV_INVAL, "if you trust the image, use qemu-img resize",
 				"the image has an external data file, which would be changed too");
 	*size = be64toh(h.size);
