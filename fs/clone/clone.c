@@ -64,6 +64,7 @@ static pthread_mutex_t one_job = PTHREAD_MUTEX_INITIALIZER;
 
 void clone_give_token(struct csv_mount *m, struct csv_handle *h, uint32_t uid)
 {
+	CSV_ASSERT(!h->view_node);
 	csv_handle_with(h, m->handles)
 		h->token_of = 1 + (uint64_t)uid;
 }
@@ -161,7 +162,9 @@ static enum csv_err pin_body(struct csv_freq *r)
 
 static enum csv_err pin(struct job *job)
 {
+	CSV_ASSERT(job->io->count && !job->ninodes && !job->pinned);
 	each_pair(p, job) {
+		CSV_ASSERT(p->from && p->to);
 		job->inodes[job->ninodes++] = p->from->ref.ino;
 		job->inodes[job->ninodes++] = p->to->ref.ino;
 	}
@@ -219,6 +222,7 @@ static enum csv_err stop_changes(struct job *job)
 	enum csv_err err = CSV_OK;
 
 	each_pair(p, job) {
+		CSV_ASSERT(p->target.gate.file == p->to->file && !p->view && !p->snapshot);
 		if (!err && (err = pause_view(job, p)))
 			job->io->failed = (uint32_t)(p - job->pairs);
 	}
@@ -243,6 +247,7 @@ static enum csv_err take_instant(struct job *job)
 	struct csv_attr attr;
 	uint64_t since_ns;
 
+	CSV_ASSERT(job->ninodes == 2 * job->io->count + 1 && job->pinned == job->ninodes);
 	each_pair(p, job) {
 		struct csv_view *v = view_get(job->m, p->from->ref, false);
 
@@ -308,6 +313,8 @@ static enum csv_err copy_body(struct csv_freq *r)
 
 static enum csv_err copy_maps(struct job *job)
 {
+	each_pair(p, job)
+		CSV_ASSERT(p->snapshot);
 	for (job->current = 0; job->current < job->io->count;) {
 		if (freq_is_interrupted(job->r))
 			return CSV_INTR;
@@ -410,6 +417,7 @@ void clone_start(struct csv_freq *r, const struct csv_ioctl_clone *ask)
 {
 	struct csv_ioctl_clone *io = r->mem = calloc(1, sizeof(*io));
 
+	CSV_ASSERT(ask->count <= CSV_CLONE_FILES_MAX);
 	if (!io) {
 		freq_end(r, CSV_NOMEM);
 		return;

@@ -42,6 +42,7 @@ void clone_extents_start(struct csv_freq *r, struct csv_handle *h, const struct 
 {
 	struct csv_ioctl_extents *io = r->mem = calloc(1, sizeof(*io));
 
+	CSV_ASSERT(!h->view_node); /* only a view's handle moves to another inode, so h->ref needs no lock */
 	if (!io) {
 		freq_end(r, CSV_NOMEM);
 		return;
