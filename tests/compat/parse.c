@@ -9,14 +9,15 @@
 #include "tools/csvadm/parse.h"
 #endif
 
+#include "../support/spell.h"
+
 #define WORDS_MAX 16
 
 static void print_call(const struct csv_call *c, const struct csv_line *line)
 {
 	printf("%s json=%d config=%s run-dir=%s timeout=%d help=%d version=%d", c->what, c->json, c->config ?: "",
 	       c->run_dir ?: "", c->timeout_ms, line->help, line->version);
-	for (int i = 1; i < c->argc; i++)
-		printf(" %s", c->argv[i]);
+	spell_arguments(c, stdout);
 	putchar('\n');
 }
 

@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "lib/text/size.h"
+#include "tests/support/spell.h"
 #include "tools/csvadm/cli/parse.h"
 #include "tools/csvadm/output/text.h"
 
@@ -24,7 +25,7 @@ static const char *parsed(const char *text)
 	static char copy[1024], answer[1024];
 	char *argv[WORDS_MAX], *state;
 	struct csv_line line;
-	int argc = 0, n;
+	int argc = 0;
 
 	snprintf(copy, sizeof(copy), "%.*s", (int)strcspn(text, "\n"), text);
 	for (char *word = strtok_r(copy, " ", &state); word; word = strtok_r(NULL, " ", &state))
@@ -33,9 +34,11 @@ static const char *parsed(const char *text)
 	if (csv_parse(&call, argc, argv, &line)) {
 		snprintf(answer, sizeof(answer), "%s; %s", call.why.text, call.why.hint);
 	} else {
-		n = snprintf(answer, sizeof(answer), "%s:", call.command ? call.command->name : line.noun);
-		for (int i = 1; i < call.argc; i++)
-			n += snprintf(answer + n, sizeof(answer) - (size_t)n, " %s", call.argv[i]);
+		FILE *out = fmemopen(answer, sizeof(answer), "w");
+
+		fprintf(out, "%s:", call.command ? call.command->name : line.noun);
+		spell_arguments(&call, out);
+		fclose(out);
 	}
 	help = line.help;
 	csv_line_free(&line);
@@ -129,6 +132,26 @@ static void test_global_options(void **state)
 	assert_true(call.json && call.why.err == CSV_USAGE);
 }
 
+static void test_the_last_value_counts_and_each_is_checked(void **state)
+{
+	const char *const *words =
+	    CSV_WORDS("format", "--slots", "99", "--name=a", "x", "--sl=3", "--force", "--name", "b");
+	struct csv_line line;
+	uint64_t slots = 0;
+
+	call = (struct csv_call){ .what = "csvadm" };
+	assert_int_equal(csv_parse(&call, 10, (char **)(uintptr_t)words, &line), CSV_OK);
+	assert_string_equal(csv_value(&call, "--name"), "b");
+	assert_null(csv_value(&call, "--cluster"));
+	assert_true(csv_flag(&call, "--force") && !csv_flag(&call, "--takeover"));
+	assert_true(call.argc == 2 && !call.argv[2]);
+	assert_int_equal(csv_number_option(&call, "--slots", 1, 99, &slots), CSV_OK);
+	assert_int_equal(slots, 3);
+	assert_int_equal(csv_number_option(&call, "--slots", 1, 64, &slots), CSV_USAGE);
+	assert_string_equal(call.why.text, "--slots 99: not a number from 1 to 64");
+	csv_line_free(&line);
+}
+
 static void test_sizes(void **state)
 {
 	static const struct {
@@ -176,6 +199,7 @@ int main(void)
 		cmocka_unit_test(test_options_have_distinct_names_and_keys),
 		cmocka_unit_test(test_lines),
 		cmocka_unit_test(test_global_options),
+		cmocka_unit_test(test_the_last_value_counts_and_each_is_checked),
 		cmocka_unit_test(test_sizes),
 		cmocka_unit_test(test_escaping),
 	};

@@ -26,7 +26,7 @@ enum csv_option_flag {
  */
 struct csv_option {
 	const char *name;  /* without the dashes */
-	int key;           /* what csv_next_option() returns */
+	int key;           /* tells the options of one command apart, in csv_given_each() */
 	const char *value; /* the name of its value, such as "NODE"; NULL if it takes none */
 	const char *help;  /* whole sentences */
 	unsigned flags;

@@ -14,6 +14,13 @@
 #include "tools/csvadm/commands.h"
 #include "tools/csvadm/output/out.h"
 
+/* One of a command's own options, as it was typed. */
+struct csv_given {
+	const struct csv_option *option;
+	const char *value; /* NULL if the option takes none */
+	bool global;       /* only while the parser reads the line */
+};
+
 /* One call of csvadm. */
 struct csv_call {
 	bool json;
@@ -21,7 +28,8 @@ struct csv_call {
 	const char *run_dir;      /* NULL: CSV_RUN_DIR or /run/csvfs */
 	int timeout_ms;
 	const struct csv_command *command; /* NULL for a call that does not come from a command line */
-	int argc;                 /* arguments after noun and verb; argv[0] is the verb */
+	const struct csv_given *given; /* in the order of the line; ends with a NULL option */
+	int argc;                 /* argv[0] is the verb, and the operands follow; argv[argc] is NULL */
 	char **argv;
 	const char *what;         /* what an error line is about: command or object; commands may sharpen it */
 	struct csv_why why;
@@ -33,6 +41,8 @@ struct csv_call {
 enum csv_err csv_cmd_format(struct csv_call *c);
 enum csv_err csv_cmd_check(struct csv_call *c);
 enum csv_err csv_cmd_mount(struct csv_call *c);
+/* The same for mount(8). `options` has commas, and may be empty. */
+enum csv_err csv_mount(struct csv_call *c, const char *lun, const char *dir, const char *options);
 enum csv_err csv_cmd_umount(struct csv_call *c);
 /* The same for umount(8), with flags of umount2(2). It waits for csvfs only if this was the volume's last mount. */
 enum csv_err csv_umount(struct csv_call *c, const char *dir, int flags);
@@ -126,13 +136,20 @@ void csv_nodes_registered(json_t *nodes, const json_t *volumes);
 
 /* ---- helpers (tools/csvadm/cli/args.c) ---- */
 /*
- * getopt_long() for the options that the table gives the command: returns the next one's key and sets optarg, or
- * returns -1. The operands then begin at c->argv[optind]. The parser has already refused unknown options, missing
- * values and a wrong number of operands.
+ * The parser has already refused unknown options, missing values and a wrong number of operands. `name` is spelled as
+ * in "--slots", and must be in the command's row of the table.
  */
+bool csv_flag(const struct csv_call *c, const char *name);
+/* The last value that was given, or NULL. */
+const char *csv_value(const struct csv_call *c, const char *name);
+/* The same for a whole number. *value stays if there is none. USAGE if any of the values is out of range. */
+enum csv_err csv_number_option(struct csv_call *c, const char *name, uint64_t min, uint64_t max, uint64_t *value);
+/* For options that can be repeated, and for several whose values are checked: the first mistake of a line is reported. */
+#define csv_given_each(c, g) for (const struct csv_given *g = (c)->given; g->option; g++)
+enum csv_err csv_given_number(struct csv_call *c, const struct csv_given *g, uint64_t min, uint64_t max,
+			      uint64_t *value);
+/* Returns the key of the next option, or -1. The operands begin at c->argv[optind]. */
 int csv_next_option(struct csv_call *c);
-/* Reads optarg as a whole number. USAGE, with a message that names `option` ("--slots"), if it is out of range. */
-enum csv_err csv_number_option(struct csv_call *c, const char *option, uint64_t min, uint64_t max, uint64_t *value);
 /* USAGE unless csv_name_ok(). `kind` is "VM", "node" or the like. */
 enum csv_err csv_check_name(struct csv_call *c, const char *kind, const char *name, size_t max);
 /* The same for a VM that exists. libvirt allows more in a name than vm create does, such as spaces. */
@@ -143,7 +160,7 @@ bool csv_confirm(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 enum csv_err csv_missing(struct csv_call *c, const char *option);
 /*
  * Runs another command with c's global options, as in csv_run(c, &sub, CSV_WORDS("handle", "list", "--vm", vm)).
- * It fills *sub and prints nothing. The caller drops sub->result. This resets optind.
+ * It fills *sub and prints nothing. The caller drops sub->result.
  */
 enum csv_err csv_run(const struct csv_call *c, struct csv_call *sub, const char *const words[]);
 #define CSV_WORDS(...) ((const char *const[]){ "csvadm", __VA_ARGS__, NULL })

@@ -32,8 +32,6 @@ static enum csv_err run(struct csv_call *c)
 		setenv("CSV_RUN_DIR", c->run_dir, 1);
 	if (c->command->only_reads)
 		csv_make_interruptible();
-	optind = 0; /* glibc: start anew */
-	opterr = 0;
 	return c->command->run(c);
 }
 

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/try.h"
 #include "lib/text/number.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/output/progress.h"
@@ -14,27 +15,61 @@
 
 int csv_next_option(struct csv_call *c)
 {
-	struct option longs[CSV_OPTIONS_MAX + 1] = { 0 }, *next = longs;
-	char letters[2 * CSV_OPTIONS_MAX + 1] = "", *letter = letters;
-
-	for (const struct csv_option *o = c->command->options; o && o->name; o++) {
-		assert(next < longs + CSV_OPTIONS_MAX);
-		*next++ = (struct option){ o->name, o->value ? required_argument : no_argument, NULL, o->key };
-		if (o->flags & CSV_OPTION_SHORT)
-			letter += sprintf(letter, "%c%s", o->key, o->value ? ":" : "");
-	}
-	if (next == longs) {
-		optind = 1;
-		return -1;
-	}
-	return getopt_long(c->argc, c->argv, letters, longs, NULL);
+	optind = 1;
+	return c->given->option ? c->given++->option->key : -1;
 }
 
-enum csv_err csv_number_option(struct csv_call *c, const char *option, uint64_t min, uint64_t max, uint64_t *value)
+static const struct csv_option *find_option(const struct csv_call *c, const char *name, bool takes_value)
 {
-	if (csv_number(optarg, min, max, value))
+	const struct csv_option *o = c->command->options;
+
+	assert(o && c->given && !strncmp(name, "--", 2));
+	while (o->name && strcmp(o->name, name + 2) != 0)
+		o++;
+	assert(o->name && (o->value != NULL) == takes_value);
+	return o;
+}
+
+static const struct csv_given *last_given(const struct csv_call *c, const struct csv_option *option)
+{
+	const struct csv_given *last = NULL;
+
+	csv_given_each(c, g)
+		if (g->option == option)
+			last = g;
+	return last;
+}
+
+bool csv_flag(const struct csv_call *c, const char *name)
+{
+	return last_given(c, find_option(c, name, false)) != NULL;
+}
+
+const char *csv_value(const struct csv_call *c, const char *name)
+{
+	const struct csv_given *g = last_given(c, find_option(c, name, true));
+
+	return g ? g->value : NULL;
+}
+
+enum csv_err csv_given_number(struct csv_call *c, const struct csv_given *g, uint64_t min, uint64_t max,
+			      uint64_t *value)
+{
+	assert(g->value && min <= max);
+	if (csv_number(g->value, min, max, value))
 		return CSV_OK;
-	return csv_usage(c, "%s %.40s: not a number from %" PRIu64 " to %" PRIu64, option, optarg, min, max);
+	return csv_usage(c, "--%s %.40s: not a number from %" PRIu64 " to %" PRIu64, g->option->name, g->value, min,
+			 max);
+}
+
+enum csv_err csv_number_option(struct csv_call *c, const char *name, uint64_t min, uint64_t max, uint64_t *value)
+{
+	const struct csv_option *option = find_option(c, name, true);
+
+	csv_given_each(c, g)
+		if (g->option == option)
+			TRY(csv_given_number(c, g, min, max, value));
+	return CSV_OK;
 }
 
 enum csv_err csv_check_name(struct csv_call *c, const char *kind, const char *name, size_t max)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/csvadm/cli/parse.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,18 +13,11 @@
 
 #define TIMEOUT_MAX_S 3600u
 
-/* One option as it was typed. */
-struct given {
-	const struct csv_option *option;
-	const char *value;
-	bool global;
-};
-
 /* The command line as one command would read it. */
 struct reading {
 	const struct csv_command *cmd; /* NULL: only global options are known */
 	enum csv_release release;      /* whose meaning of an abbreviation is tried first */
-	struct given *given;
+	struct csv_given *given;
 	char **plain; /* the words that are neither options nor their values */
 	int ngiven, nplain;
 	int nnames;	    /* how many of `plain` stand before a "--", so that they can name a command */
@@ -72,7 +66,7 @@ static void unknown_option(struct reading *r, const char *word)
 
 /* Counts the options that `name` could abbreviate in a release, at this place of the line. *g gets the last one. */
 static unsigned match_prefix(const struct reading *r, enum csv_release release, const char *name, size_t len,
-			     struct given *g)
+			     struct csv_given *g)
 {
 	const struct csv_option *lists[2];
 	unsigned count = 0;
@@ -88,7 +82,7 @@ static unsigned match_prefix(const struct reading *r, enum csv_release release, 
 		for (const struct csv_option *o = lists[i]; o && o->name; o++) {
 			if (!strncmp(o->name, name, len) &&
 			    csv_release_has(release, global ? "" : r->cmd->name, o->name)) {
-				*g = (struct given){ .option = o, .global = global };
+				*g = (struct csv_given){ .option = o, .global = global };
 				count++;
 			}
 		}
@@ -96,14 +90,15 @@ static unsigned match_prefix(const struct reading *r, enum csv_release release, 
 	return count;
 }
 
-static bool find_long(struct reading *r, const char *word, struct given *g)
+static bool find_long(struct reading *r, const char *word, struct csv_given *g)
 {
 	size_t len = strcspn(word + 2, "=");
 	const struct csv_option *lists[2];
 
 	option_lists(r, lists);
 	for (unsigned i = 0; i < 2; i++) {
-		*g = (struct given){ find_spelled(lists[i], word + 2, len), .global = lists[i] == csv_global_options };
+		*g = (struct csv_given){ find_spelled(lists[i], word + 2, len),
+					 .global = lists[i] == csv_global_options };
 		if (g->option)
 			return true;
 	}
@@ -117,7 +112,7 @@ static bool find_long(struct reading *r, const char *word, struct given *g)
 	return false;
 }
 
-static bool find_short(const struct reading *r, char letter, struct given *g)
+static bool find_short(const struct reading *r, char letter, struct csv_given *g)
 {
 	const struct csv_option *lists[2];
 
@@ -125,7 +120,7 @@ static bool find_short(const struct reading *r, char letter, struct given *g)
 	for (unsigned i = 0; i < 2; i++) {
 		for (const struct csv_option *o = lists[i]; o && o->name; o++) {
 			if (o->flags & CSV_OPTION_SHORT && o->key == letter) {
-				*g = (struct given){ .option = o, .global = lists[i] == csv_global_options };
+				*g = (struct csv_given){ .option = o, .global = lists[i] == csv_global_options };
 				return true;
 			}
 		}
@@ -134,7 +129,7 @@ static bool find_short(const struct reading *r, char letter, struct given *g)
 }
 
 /* Notes an option. Its value is `attached` or else `next`. Returns 1 if it has used `next`. */
-static int take(struct reading *r, struct given g, const char *attached, const char *next)
+static int take(struct reading *r, struct csv_given g, const char *attached, const char *next)
 {
 	const struct csv_option *o = g.option;
 
@@ -153,7 +148,7 @@ static int take(struct reading *r, struct given g, const char *attached, const c
 static int read_option(struct reading *r, const char *word, const char *next)
 {
 	const char *equals = strchr(word, '=');
-	struct given g = { 0 };
+	struct csv_given g = { 0 };
 
 	if (word[1] == '-')
 		return find_long(r, word, &g) ? take(r, g, equals ? equals + 1 : NULL, next) : 0;
@@ -314,7 +309,7 @@ static enum csv_err set_globals(struct csv_call *c, const struct reading *r, str
 	uint64_t seconds;
 
 	line->help = r->help;
-	for (const struct given *g = r->given; g < r->given + r->ngiven; g++) {
+	for (const struct csv_given *g = r->given; g < r->given + r->ngiven; g++) {
 		int key = g->global ? g->option->key : 0;
 
 		c->json |= key == 'j';
@@ -362,43 +357,27 @@ static bool append_to_list(char **list, const char *value)
 	return true;
 }
 
-/* Spells the command's options as getopt reads them: "-o" if there is a short form, else "--name". */
-static enum csv_err build_argv(struct csv_call *c, const struct reading *r, struct csv_line *line)
+/* Gives the command its own options and its operands. Each occurrence of a list option gets the whole list. */
+static enum csv_err hand_over(struct csv_call *c, struct reading *r, struct csv_line *line)
 {
 	const struct csv_option *options = c->command->options;
-	size_t slots = 2 * (size_t)r->ngiven + (size_t)r->nplain + 3;
-	int first = name_words(r), n = 0;
-	char **words = calloc(1, slots * sizeof(*words) + (size_t)r->ngiven * CSV_COMMAND_NAME_MAX), *text;
+	struct csv_given *end = r->given;
 
-	if (!words)
-		return CSV_NOMEM;
-	line->words = words;
-	text = (char *)(words + slots);
-	words[n++] = r->plain[first - 1];
-	for (const struct given *g = r->given; g < r->given + r->ngiven; g++)
-		if (!g->global && g->option->flags & CSV_OPTION_LIST &&
-		    !append_to_list(&line->lists[g->option - options], g->value))
-			return CSV_NOMEM;
-	for (const struct given *g = r->given; g < r->given + r->ngiven; g++) {
+	for (const struct csv_given *g = r->given; g < r->given + r->ngiven; g++) {
 		if (g->global)
 			continue;
-		if (g->option->flags & CSV_OPTION_SHORT)
-			snprintf(text, CSV_COMMAND_NAME_MAX, "-%c", g->option->key);
-		else
-			snprintf(text, CSV_COMMAND_NAME_MAX, "--%s", g->option->name);
-		words[n++] = text;
-		text += CSV_COMMAND_NAME_MAX;
-		if (g->option->flags & CSV_OPTION_LIST)
-			words[n++] = line->lists[g->option - options];
-		else if (g->value)
-			words[n++] = (char *)(uintptr_t)g->value;
+		assert(g->option - options < CSV_OPTIONS_MAX);
+		if (g->option->flags & CSV_OPTION_LIST && !append_to_list(&line->lists[g->option - options], g->value))
+			return CSV_NOMEM;
+		*end++ = *g;
 	}
-	if (options)
-		words[n++] = (char *)(uintptr_t)("--");
-	for (int i = first; i < r->nplain; i++)
-		words[n++] = r->plain[i];
-	c->argc = n;
-	c->argv = words;
+	for (struct csv_given *g = r->given; g < end; g++)
+		g->value = line->lists[g->option - options] ?: g->value;
+	end->option = NULL;
+	r->plain[r->nplain] = NULL;
+	c->given = r->given;
+	c->argv = r->plain + name_words(r) - 1;
+	c->argc = r->nplain - name_words(r) + 1;
 	return CSV_OK;
 }
 
@@ -436,7 +415,7 @@ static enum csv_err parse(struct csv_call *c, struct reading *r, int argc, char 
 	if (r->why.err)
 		return report_mistake(c, r);
 	err = check_operands(c, r->plain + name_words(r), r->nplain - name_words(r));
-	return err ? err : build_argv(c, r, line);
+	return err ? err : hand_over(c, r, line);
 }
 
 /*
@@ -456,54 +435,45 @@ static void choose_release(struct reading *r, int argc, char **argv)
 	}
 }
 
-static bool reading_alloc(struct reading *r, int argc, char **argv)
+/* `line` owns the memory. */
+static bool reading_alloc(struct reading *r, int argc, char **argv, struct csv_line *line)
 {
 	size_t letters = 1;
 
 	for (int i = 0; i < argc; i++)
 		letters += strlen(argv[i]) + 1; /* a word can hold one short option in each letter */
-	*r = (struct reading){ .release = CSV_RELEASE_NEXT,
-			       .given = calloc(letters, sizeof(*r->given)),
-			       .plain = calloc(letters, sizeof(char *)) };
+	*line =
+	    (struct csv_line){ .given = calloc(letters, sizeof(*r->given)), .words = calloc(letters, sizeof(char *)) };
+	*r = (struct reading){ .release = CSV_RELEASE_NEXT, .given = line->given, .plain = line->words };
 	return r->given && r->plain;
-}
-
-static void reading_free(struct reading *r)
-{
-	free(r->given);
-	free(r->plain);
 }
 
 enum csv_err csv_parse(struct csv_call *c, int argc, char **argv, struct csv_line *line)
 {
 	struct reading r;
-	enum csv_err err = CSV_NOMEM;
 
-	*line = (struct csv_line){ 0 };
-	if (reading_alloc(&r, argc, argv)) {
-		choose_release(&r, argc, argv);
-		err = parse(c, &r, argc, argv, line);
-	}
-	reading_free(&r);
-	return err;
+	if (!reading_alloc(&r, argc, argv, line))
+		return CSV_NOMEM;
+	choose_release(&r, argc, argv);
+	return parse(c, &r, argc, argv, line);
 }
 
 bool csv_parse_position(struct csv_call *c, int argc, char **argv, struct csv_position *at)
 {
-	struct csv_line unused = { 0 };
+	struct csv_line line;
 	struct reading r;
-	bool ok = reading_alloc(&r, argc, argv);
+	bool ok = reading_alloc(&r, argc, argv, &line);
 
 	if (ok) {
 		c->command = find_command(&r, argc, argv);
 		read_line(&r, c->command, argc, argv);
-		set_globals(c, &r, &unused);
+		set_globals(c, &r, &line);
 		*at = (struct csv_position){ .option = r.unfinished,
 					     .first = r.nplain ? r.plain[0] : NULL,
 					     .words = r.nplain };
 		at->operands = c->command ? r.nplain - name_words(&r) : 0;
 	}
-	reading_free(&r);
+	csv_line_free(&line);
 	return ok;
 }
 
@@ -511,6 +481,7 @@ void csv_line_free(struct csv_line *line)
 {
 	for (unsigned i = 0; i < CSV_OPTIONS_MAX; i++)
 		free(line->lists[i]);
+	free(line->given);
 	free(line->words);
 }
 
@@ -528,10 +499,10 @@ enum csv_err csv_run(const struct csv_call *c, struct csv_call *sub, const char 
 		count++;
 	err = csv_parse(sub, count, (char **)(uintptr_t)words, &line);
 	sub->what = c->what;
-	optind = 0; /* glibc: start anew */
 	if (!err)
 		err = sub->argv ? sub->command->run(sub) : csv_usage(sub, "no command was given");
 	csv_line_free(&line);
+	sub->given = NULL;
 	sub->argv = NULL;
 	sub->what = c->what;
 	return err;

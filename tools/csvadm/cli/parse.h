@@ -10,6 +10,7 @@ struct csv_line {
 	bool help, version;
 	char noun[CSV_COMMAND_NAME_MAX]; /* the line names a group of commands, such as "volume", but none of them */
 	char *lists[CSV_OPTIONS_MAX];    /* the joined values of CSV_OPTION_LIST options */
+	struct csv_given *given;         /* the memory of c->given */
 	char **words;                    /* the memory of c->argv */
 };
 
@@ -18,8 +19,8 @@ struct csv_line {
  * may be abbreviated, and "--" ends them. If a global option and one of the command's have the same name, it is the
  * global one before the command's first word. An abbreviation keeps the meaning that it had in a release.
  *
- * c->argv then holds the command's name, its own options, and its operands, in that order. For a command without
- * options, the operands begin at c->argv[1]. c->command is NULL if the line has only options, "help" or a noun.
+ * c->given then holds the command's own options, and c->argv its verb and operands. c->command is NULL if the line has
+ * only options, "help" or a noun.
  *
  * Errors: USAGE, NOMEM. c->json is valid even then. In every case the caller ends with csv_line_free().
  */

@@ -322,10 +322,9 @@ enum csv_err csv_cmd_clone(struct csv_call *c)
 	char dest[PATH_MAX];
 	enum csv_err err;
 
-	while (csv_next_option(c) >= 0)
-		j.flags = CSV_CLONE_THIN;
-	c->what = c->argv[optind];
-	err = run(&j, c->what, c->argv[optind + 1], dest);
+	j.flags = csv_flag(c, "--thin") ? CSV_CLONE_THIN : 0;
+	c->what = c->argv[1];
+	err = run(&j, c->what, c->argv[2], dest);
 	if (!err) {
 		c->result = json_object();
 		csv_out_message(c->result, "path", dest);

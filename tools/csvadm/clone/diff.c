@@ -204,14 +204,12 @@ enum csv_err csv_cmd_clone_diff(struct csv_call *c)
 {
 	struct csv_diff d = { .fd = { -1, -1 } };
 	char container[2][PATH_MAX];
-	bool qcow2 = false, view[2];
+	bool qcow2 = csv_flag(c, "--qcow2"), view[2];
 	enum csv_err err;
 
-	while (csv_next_option(c) >= 0)
-		qcow2 = true;
 	for (int i = 0; i < 2; i++) {
-		view[i] = csv_image_is_view(c->argv[optind + i], container[i]);
-		d.path[i] = view[i] ? container[i] : c->argv[optind + i];
+		view[i] = csv_image_is_view(c->argv[1 + i], container[i]);
+		d.path[i] = view[i] ? container[i] : c->argv[1 + i];
 	}
 	if (view[0] != view[1] || (view[0] && qcow2))
 		return csv_usage(c, "a raw view can be compared only with another raw view");

@@ -71,17 +71,14 @@ static enum csv_err adopt(struct csv_call *c, struct csv_bdev *dev, const char *
 enum csv_err csv_cmd_volume_adopt(struct csv_call *c)
 {
 	char cluster[CSV_CLUSTER_MAX + 1] = "";
-	bool takeover = false;
 	struct csv_bdev *dev;
 	enum csv_err err;
 
-	while (csv_next_option(c) >= 0)
-		takeover = true;
-	c->what = c->argv[optind];
-	TRY(choose_cluster(c, optind + 1 < c->argc ? c->argv[optind + 1] : NULL, cluster));
+	c->what = c->argv[1];
+	TRY(choose_cluster(c, c->argv[2], cluster));
 	csv_wait_for_ending_csvfs(c->what, c->timeout_ms);
 	TRY(csv_bdev_open_kept(c->what, CSV_BDEV_EXCLUSIVE, CSV_KEEP_TOOL_BYTES, &dev, &c->why));
-	err = adopt(c, dev, cluster, takeover);
+	err = adopt(c, dev, cluster, csv_flag(c, "--takeover"));
 	csv_bdev_close(dev);
 	return err;
 }

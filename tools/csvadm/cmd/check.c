@@ -395,20 +395,17 @@ static enum csv_err check(struct csv_call *c, struct csv_bdev *dev, struct csv_p
 static enum csv_err parse(struct csv_call *c, struct wish *w)
 {
 	uint64_t n;
-	int o;
 
-	*w = (struct wish){ .fd = -1 };
-	while ((o = csv_next_option(c)) >= 0) {
-		w->online |= o == 'o';
-		w->repair |= o == 'R';
-		w->force |= o == 'F';
-		w->has_uuid |= o == 'U';
-		if (o == 'U' && uuid_parse(optarg, w->uuid) != 0)
-			return csv_usage(c, "--uuid %.40s: not a UUID", optarg);
-		if (o != 'C')
+	*w = (struct wish){ .fd = -1, .online = csv_flag(c, "--online"), .repair = csv_flag(c, "--repair") };
+	w->force = csv_flag(c, "--force");
+	w->has_uuid = csv_value(c, "--uuid") != NULL;
+	csv_given_each(c, g) {
+		if (g->option->key == 'U' && uuid_parse(g->value, w->uuid) != 0)
+			return csv_usage(c, "--uuid %.40s: not a UUID", g->value);
+		if (g->option->key != 'C')
 			continue;
-		if (!csv_number(optarg, 1, FD_MAX, &n) || fcntl((int)n, F_GETFD) < 0)
-			return csv_usage(c, "--progress-fd %.40s: not an open file descriptor", optarg);
+		if (!csv_number(g->value, 1, FD_MAX, &n) || fcntl((int)n, F_GETFD) < 0)
+			return csv_usage(c, "--progress-fd %.40s: not an open file descriptor", g->value);
 		w->fd = (int)n;
 	}
 	if (w->online && w->repair)
@@ -416,7 +413,7 @@ static enum csv_err parse(struct csv_call *c, struct wish *w)
 		    c, "--repair and --online cannot be combined, because a repair needs the volume unmounted");
 	if ((w->force || w->has_uuid) && !w->repair)
 		return csv_usage(c, "--force and --uuid need --repair");
-	c->what = c->argv[optind];
+	c->what = c->argv[1];
 	return CSV_OK;
 }
 

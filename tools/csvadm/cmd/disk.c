@@ -25,17 +25,11 @@ struct args {
 
 static enum csv_err parse(struct csv_call *c, struct args *a)
 {
-	int opt;
-
-	while ((opt = csv_next_option(c)) >= 0) {
-		if (opt == 'v')
-			a->volume = optarg;
-		else
-			a->name = optarg;
-	}
+	a->volume = csv_value(c, "--volume");
+	a->name = csv_value(c, "--name");
 	if (!c->command->operands)
 		return CSV_OK;
-	a->what = c->argv[optind];
+	a->what = c->argv[1];
 	c->what = a->what;
 	return a->volume ? CSV_OK : csv_missing(c, "--volume");
 }

@@ -52,14 +52,12 @@ enum csv_err csv_cmd_node_fence(struct csv_call *c)
 	struct target t = { 0 };
 	struct csv_client *cl;
 	enum csv_err err;
-	bool yes = false;
 
-	while (csv_next_option(c) >= 0)
-		yes = true;
-	if (csv_check_name(c, "node", c->argv[optind], CSV_NODENAME_MAX))
+	if (csv_check_name(c, "node", c->argv[1], CSV_NODENAME_MAX))
 		return CSV_USAGE;
-	c->what = t.name = c->argv[optind];
-	if (!yes && !csv_confirm("The VMs on node %s will lose access to their disks. Fence it?", t.name))
+	c->what = t.name = c->argv[1];
+	if (!csv_flag(c, "--yes") &&
+	    !csv_confirm("The VMs on node %s will lose access to their disks. Fence it?", t.name))
 		return csv_fail(&c->why, CSV_USAGE, "add --yes to confirm",
 				"the VMs on this node will lose access to their disks");
 	err = csv_lockd(c, &cl, NULL);

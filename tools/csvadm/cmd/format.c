@@ -2,6 +2,7 @@
 /* csvadm format: everything is checked before the first byte is written. */
 #include <string.h>
 
+#include "lib/base/try.h"
 #include "lib/bdev/bdev_keep.h"
 #include "lib/host/lun_record.h"
 #include "lib/text/size.h"
@@ -29,56 +30,28 @@ static enum csv_err parse_journal(struct csv_call *c, const char *text, uint32_t
 	return CSV_OK;
 }
 
-static enum csv_err parse_slots(struct csv_call *c, uint32_t *slots)
-{
-	uint64_t n = 0;
-	enum csv_err err = csv_number_option(c, "--slots", 1, CSV_SLOTS_MAX, &n);
-
-	*slots = (uint32_t)n;
-	return err;
-}
-
-static enum csv_err parse_option(struct csv_call *c, int opt, struct wish *w)
-{
-	switch (opt) {
-	case 'n':
-		w->f.name = optarg;
-		return CSV_OK;
-	case 'c':
-		w->f.cluster = optarg;
-		return CSV_OK;
-	case 's':
-		return parse_slots(c, &w->f.slots);
-	case 'j':
-		return parse_journal(c, optarg, &w->f.journal_blocks);
-	case 'f':
-		w->force = true;
-		return CSV_OK;
-	default:
-		w->takeover |= opt == 't';
-		w->no_check |= opt == 'C';
-		w->f.clones &= opt != 'N';
-		return CSV_OK;
-	}
-}
-
 static enum csv_err parse(struct csv_call *c, struct wish *w)
 {
-	enum csv_err err = CSV_OK;
-	int opt;
+	uint64_t slots = w->f.slots;
 
-	while (!err && (opt = csv_next_option(c)) >= 0)
-		err = parse_option(c, opt, w);
-	if (err)
-		return err;
-	w->lun = c->argv[optind];
-	c->what = w->lun;
+	csv_given_each(c, g) {
+		if (g->option->key == 's')
+			TRY(csv_given_number(c, g, 1, CSV_SLOTS_MAX, &slots));
+		else if (g->option->key == 'j')
+			TRY(parse_journal(c, g->value, &w->f.journal_blocks));
+	}
+	w->f.slots = (uint32_t)slots;
+	w->f.name = csv_value(c, "--name");
+	w->f.cluster = csv_value(c, "--cluster") ?: "";
+	w->f.clones = !csv_flag(c, "--no-clones");
+	w->force = csv_flag(c, "--force");
+	w->takeover = csv_flag(c, "--takeover");
+	w->no_check = csv_flag(c, "--no-check");
+	c->what = w->lun = c->argv[1];
 	if (!w->f.name)
 		return csv_missing(c, "--name");
-	err = csv_check_name(c, "volume", w->f.name, CSV_VOLNAME_MAX);
-	if (!err && *w->f.cluster)
-		err = csv_check_name(c, "cluster", w->f.cluster, CSV_CLUSTER_MAX);
-	return err;
+	TRY(csv_check_name(c, "volume", w->f.name, CSV_VOLNAME_MAX));
+	return *w->f.cluster ? csv_check_name(c, "cluster", w->f.cluster, CSV_CLUSTER_MAX) : CSV_OK;
 }
 
 /* Without --force: there is nothing that anybody knows. `super`, `why`: what csv_super_read() said. */
@@ -136,10 +109,7 @@ static void warn_of_other_cluster(struct csv_call *c, const char *cluster)
 
 enum csv_err csv_cmd_format(struct csv_call *c)
 {
-	struct wish w = { .f = { .cluster = "",
-				 .slots = CSV_SLOTS_DEFAULT,
-				 .journal_blocks = CSV_JOURNAL_BLOCKS_DEFAULT,
-				 .clones = true } };
+	struct wish w = { .f = { .slots = CSV_SLOTS_DEFAULT, .journal_blocks = CSV_JOURNAL_BLOCKS_DEFAULT } };
 	char older[CSV_NODENAME_MAX + 1] = "";
 	struct csv_bdev *dev;
 	struct csv_super sb;

@@ -2,6 +2,7 @@
 /* csvadm volume freeze, thaw: nobody writes to the LUN, while the array makes a snapshot of it. */
 #include <string.h>
 
+#include "lib/base/try.h"
 #include "tools/csvadm/volume/onvolume.h"
 
 #define FREEZE_S 60u
@@ -23,31 +24,17 @@ static enum csv_err run(struct csv_call *c, const char *name, struct csv_ioctl_v
 	return CSV_OK;
 }
 
-static enum csv_err parse_freeze(struct csv_call *c, const char **name, struct csv_ioctl_volume *io)
-{
-	uint64_t seconds = FREEZE_S;
-
-	while (csv_next_option(c) >= 0)
-		if (csv_number_option(c, "--timeout", 1, CSV_FREEZE_MAX_S, &seconds))
-			return CSV_USAGE;
-	*name = c->argv[optind];
-	io->op = CSV_VOLUME_FREEZE;
-	io->seconds = (uint32_t)seconds;
-	return CSV_OK;
-}
-
 enum csv_err csv_cmd_volume_freeze(struct csv_call *c)
 {
-	struct csv_ioctl_volume io = { 0 };
-	const char *name = NULL;
+	struct csv_ioctl_volume io = { .op = CSV_VOLUME_FREEZE };
+	uint64_t seconds = FREEZE_S;
 	char dir[512] = "";
-	enum csv_err err = parse_freeze(c, &name, &io);
 
-	if (!err)
-		err = run(c, name, &io, dir);
-	if (!err)
-		csv_out_u64(c->result, "timeout_s", io.seconds);
-	return err;
+	TRY(csv_number_option(c, "--timeout", 1, CSV_FREEZE_MAX_S, &seconds));
+	io.seconds = (uint32_t)seconds;
+	TRY(run(c, c->argv[1], &io, dir));
+	csv_out_u64(c->result, "timeout_s", io.seconds);
+	return CSV_OK;
 }
 
 enum csv_err csv_cmd_volume_thaw(struct csv_call *c)

@@ -4,6 +4,7 @@
 
 #include "csv/timeouts.h"
 #include "lib/base/hex.h"
+#include "lib/base/try.h"
 #include "migrate/source/request.h"
 #include "tools/csvadm/cli/suggest.h"
 #include "tools/csvadm/csvadm.h"
@@ -18,35 +19,23 @@ static int patience(const struct csv_call *c)
 
 static enum csv_err parse_prepare(struct csv_call *c, struct csv_prepare *p)
 {
-	enum csv_err err = CSV_OK;
 	uint64_t pid = 0;
-	int opt;
 
-	while (!err && (opt = csv_next_option(c)) >= 0) {
-		if (opt == 'v')
-			p->vm = optarg;
-		else if (opt == 'p')
-			err = csv_number_option(c, "--pid", 1, INT32_MAX, &pid);
-		else if (opt == 't')
-			p->to = optarg;
-		else if (opt == 'd')
-			p->definition = optarg;
-		else if (opt == 'l')
-			p->launch = true;
-		else
-			p->uri = optarg;
-	}
-	if (err)
-		return err;
+	TRY(csv_number_option(c, "--pid", 1, INT32_MAX, &pid));
+	p->vm = csv_value(c, "--vm");
+	p->to = csv_value(c, "--to");
+	p->definition = csv_value(c, "--definition");
+	p->launch = csv_flag(c, "--launch");
+	p->uri = csv_value(c, "--uri");
 	p->pid = (uint32_t)pid;
-	p->paths = c->argv + optind;
-	p->npaths = c->argc - optind;
+	p->paths = c->argv + 1;
+	p->npaths = c->argc - 1;
 	if (!p->to)
 		return csv_missing(c, "--to");
 	if ((p->vm != NULL) + (p->pid != 0) + (p->npaths > 0) != 1)
 		return csv_usage(c, "give exactly one of --vm, --pid and PATH");
-	err = csv_check_name(c, "node", p->to, CSV_NODENAME_MAX);
-	return err || !p->vm ? err : csv_check_vm_name(c, p->vm);
+	TRY(csv_check_name(c, "node", p->to, CSV_NODENAME_MAX));
+	return p->vm ? csv_check_vm_name(c, p->vm) : CSV_OK;
 }
 
 static enum csv_err parse_id(struct csv_call *c, const char *text, uint8_t id[CSV_HO_ID])
@@ -87,12 +76,11 @@ static enum csv_err on_id(struct csv_call *c, enum csv_ho_request req)
 	uint64_t within = 0;
 	enum csv_err err;
 
-	while (csv_next_option(c) >= 0) /* only commit has one */
-		if (csv_number_option(c, "--within", 1, CSV_HANDOFF_MS, &within))
-			return CSV_USAGE;
-	if (parse_id(c, c->argv[optind], id))
+	if (req == CSV_HO_REQ_COMMIT)
+		TRY(csv_number_option(c, "--within", 1, CSV_HANDOFF_MS, &within));
+	if (parse_id(c, c->argv[1], id))
 		return CSV_USAGE;
-	c->what = c->argv[optind];
+	c->what = c->argv[1];
 	err = csv_lockd(c, &cl, NULL);
 	if (err)
 		return err;

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/try.h"
 #include "lib/lock/lock_use.h"
 #include "lib/text/json.h"
 #include "tools/csvadm/cli/suggest.h"
@@ -63,10 +64,8 @@ enum csv_err csv_cmd_lock_list(struct csv_call *c)
 	struct locks to = { .inode = 0 };
 	enum csv_err err;
 
-	while (csv_next_option(c) >= 0)
-		if (csv_number_option(c, "--inode", 1, UINT64_MAX, &to.inode))
-			return CSV_USAGE;
-	c->what = c->argv[optind];
+	TRY(csv_number_option(c, "--inode", 1, UINT64_MAX, &to.inode));
+	c->what = c->argv[1];
 	err = csv_volume_name(c, c->what, req.volume.name);
 	if (err)
 		return err;
@@ -116,10 +115,9 @@ enum csv_err csv_cmd_handle_list(struct csv_call *c)
 	struct csv_client *cl;
 	enum csv_err err;
 
-	while (csv_next_option(c) >= 0) {
-		if (csv_check_vm_name(c, optarg))
-			return CSV_USAGE;
-		snprintf(req.handle.vm, sizeof(req.handle.vm), "%s", optarg);
+	csv_given_each(c, g) {
+		TRY(csv_check_vm_name(c, g->value));
+		snprintf(req.handle.vm, sizeof(req.handle.vm), "%s", g->value);
 	}
 	err = csv_lockd(c, &cl, NULL);
 	if (err)

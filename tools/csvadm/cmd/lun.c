@@ -192,21 +192,14 @@ enum csv_err csv_lun_check_for_format(struct csv_call *c, const char *lun, bool 
 
 enum csv_err csv_cmd_lun_check(struct csv_call *c)
 {
-	struct csv_lun_test how = { .wait_ms = (unsigned)c->timeout_ms };
-	bool takeover = false, leads = false, follows = false;
+	struct csv_lun_test how = { .wait_ms = (unsigned)c->timeout_ms, .destructive = csv_flag(c, "--destructive") };
+	bool takeover = csv_flag(c, "--takeover"), leads = csv_flag(c, "--lead"), follows = csv_flag(c, "--follow");
 	enum csv_err err;
-	int opt;
 
-	while ((opt = csv_next_option(c)) >= 0) {
-		how.destructive |= opt == 'd';
-		takeover |= opt == 't';
-		leads |= opt == 'l';
-		follows |= opt == 'f';
-	}
 	if (follows && (leads || takeover))
 		return csv_usage(c, "--follow excludes --lead and --takeover, which belong on the other node");
 	how.role = leads ? CSV_LEADS : follows ? CSV_FOLLOWS : CSV_ALONE;
-	c->what = c->argv[optind];
+	c->what = c->argv[1];
 	err = probe(c, c->what, how.destructive, &how, takeover, &c->result);
 	if (err == CSV_OK && !json_is_true(json_object_get(c->result, "fit")))
 		c->exit_code = 1;

@@ -6,6 +6,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/base/try.h"
 #include "lib/client/reload.h"
 #include "lib/text/json.h"
 #include "lib/text/size.h"
@@ -53,31 +54,21 @@ static enum csv_err check_override(struct csv_call *c, const char *names)
 static enum csv_err parse(struct csv_call *c, struct wish *w)
 {
 	struct csv_migrate_opts *o = &w->o;
-	enum csv_err err = CSV_OK;
 	uint64_t ms = 0;
-	int opt;
 
-	while (!err && (opt = csv_next_option(c)) >= 0) {
-		if (opt == 't')
-			o->to = optarg;
-		else if (opt == 'u')
-			o->uri = optarg;
-		else if (opt == 'd')
-			o->definition = optarg;
-		else if (opt == 'c')
-			w->check = true;
-		else if (opt == 'b')
-			err = csv_number_option(c, "--max-blackout", 1, BLACKOUT_MAX_MS, &ms);
-		else if (opt == 'w' && !csv_bandwidth_parse(optarg, &o->bandwidth))
-			err = csv_usage(c, "--bandwidth %.40s: " CSV_BANDWIDTH_RULE, optarg);
-		else if (opt == 'n')
-			w->dry = true;
-		else if (opt == 'o')
-			w->override = optarg;
+	csv_given_each(c, g) {
+		if (g->option->key == 'b')
+			TRY(csv_given_number(c, g, 1, BLACKOUT_MAX_MS, &ms));
+		else if (g->option->key == 'w' && !csv_bandwidth_parse(g->value, &o->bandwidth))
+			return csv_usage(c, "--bandwidth %.40s: " CSV_BANDWIDTH_RULE, g->value);
 	}
-	if (err)
-		return err;
-	o->vm = c->argv[optind];
+	w->check = csv_flag(c, "--check");
+	w->dry = csv_flag(c, "--dry-run");
+	w->override = csv_value(c, "--override");
+	o->to = csv_value(c, "--to");
+	o->uri = csv_value(c, "--uri");
+	o->definition = csv_value(c, "--definition");
+	o->vm = c->argv[1];
 	o->max_blackout_ms = (uint32_t)ms;
 	if (!o->to)
 		return csv_missing(c, "--to");
@@ -354,17 +345,13 @@ enum csv_err csv_cmd_migrate(struct csv_call *c)
 
 enum csv_err csv_cmd_migrate_history(struct csv_call *c)
 {
-	const char *vm = NULL;
 	json_t *list;
 	enum csv_err err;
 
-	while (csv_next_option(c) >= 0) {
-		if (csv_check_vm_name(c, optarg))
-			return CSV_USAGE;
-		vm = optarg;
-	}
+	csv_given_each(c, g)
+		TRY(csv_check_vm_name(c, g->value));
 	list = json_array();
-	err = csv_history_read(list, vm);
+	err = csv_history_read(list, csv_value(c, "--vm"));
 	for (size_t i = 0; i < json_array_size(list) && !c->json; i++) {
 		json_object_del(json_array_get(list, i), "steps"); /* no table is wide enough */
 		json_object_del(json_array_get(list, i), "id");

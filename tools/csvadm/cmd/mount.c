@@ -110,29 +110,6 @@ static enum csv_err digest(struct csv_call *c, char *line, const char *dir)
 	return csv_fail(&c->why, csv_err_by_name(line + 6, CSV_INTERNAL), hint, "%s", why);
 }
 
-static enum csv_err parse(struct csv_call *c, const char **lun, const char **dir, const char **opts)
-{
-	struct stat st;
-	int opt;
-
-	while ((opt = getopt(c->argc, c->argv, "o:")) >= 0) {
-		if (opt != 'o')
-			return csv_usage(c, "unknown option, or an option without its value");
-		*opts = optarg;
-	}
-	if (c->argc - optind != 2)
-		return csv_usage(c, "a LUN and a directory are needed");
-	*lun = c->argv[optind];
-	*dir = c->argv[optind + 1];
-	c->what = *lun;
-	if (stat(*dir, &st))
-		return csv_fail(&c->why, csv_err_from_errno(errno), "make the directory first", "%s: %s", *dir,
-				strerror(errno));
-	if (!S_ISDIR(st.st_mode))
-		return csv_fail(&c->why, CSV_NOTDIR, "", "%s is not a directory", *dir);
-	return CSV_OK;
-}
-
 static enum csv_err attempt(struct csv_call *c, const struct csv_mount_wait *w, const char *lun, const char *dir,
 			    const char *opts)
 {
@@ -185,21 +162,30 @@ static enum csv_err mount_and_retry(struct csv_call *c, const char *lun, const c
 	return err;
 }
 
-enum csv_err csv_cmd_mount(struct csv_call *c)
+enum csv_err csv_mount(struct csv_call *c, const char *lun, const char *dir, const char *options)
 {
-	const char *lun = NULL, *dir = NULL, *given = "";
 	char real[PATH_MAX], absolute[PATH_MAX], *opts;
-	enum csv_err err = parse(c, &lun, &dir, &given);
+	enum csv_err err;
+	struct stat st;
 
-	if (err)
-		return err;
+	c->what = lun;
+	if (stat(dir, &st))
+		return csv_fail(&c->why, csv_err_from_errno(errno), "make the directory first", "%s: %s", dir,
+				strerror(errno));
+	if (!S_ISDIR(st.st_mode))
+		return csv_fail(&c->why, CSV_NOTDIR, "", "%s is not a directory", dir);
 	/* Commands in other directories find the LUN, and so the volume's name, through the mount table. */
 	if (*lun != '/' && !strstr(lun, "://") && realpath(lun, absolute))
 		lun = absolute;
-	opts = realpath(dir, real) ? strdup(given) : NULL;
+	opts = realpath(dir, real) ? strdup(options) : NULL;
 	if (!opts)
 		return csv_fail(&c->why, csv_err_from_errno(errno), "", "%s: %s", dir, strerror(errno));
 	err = mount_and_retry(c, lun, real, opts);
 	free(opts);
 	return err;
+}
+
+enum csv_err csv_cmd_mount(struct csv_call *c)
+{
+	return csv_mount(c, c->argv[1], c->argv[2], csv_value(c, "--options") ?: "");
 }

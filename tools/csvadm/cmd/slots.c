@@ -7,6 +7,7 @@
 
 #include "fs/meta/alloc.h"
 #include "fs/meta/slots.h"
+#include "lib/base/try.h"
 #include "lib/text/size.h"
 #include "tools/csvadm/volume/claim.h"
 #include "tools/csvadm/volume/onvolume.h"
@@ -159,12 +160,10 @@ enum csv_err csv_cmd_volume_slots(struct csv_call *c)
 {
 	uint64_t n = 0;
 
-	while (csv_next_option(c) >= 0)
-		if (csv_number_option(c, "--add", 1, CSV_SLOTS_MAX - 1, &n))
-			return CSV_USAGE;
+	TRY(csv_number_option(c, "--add", 1, CSV_SLOTS_MAX - 1, &n));
 	if (!n)
 		return csv_missing(c, "--add");
 	wanted = (uint32_t)n;
-	c->what = c->argv[optind];
+	c->what = c->argv[1];
 	return csv_is_lun(c->what) ? csv_on_claimed(c, c->what, add_claimed) : add_mounted(c, c->what);
 }

@@ -20,23 +20,15 @@
 static enum csv_err parse_create(struct csv_call *c, struct csv_recipe *recipe, bool *shared)
 {
 	struct csv_vhd_spec *spec = &recipe->spec;
-	const char *text = NULL;
-	enum csv_err err = CSV_OK;
-	int opt;
+	const char *text = csv_value(c, "--size");
+	enum csv_err err = csv_recipe_options(c, recipe);
 
-	while (!err && (opt = csv_next_option(c)) >= 0) {
-		if (opt == 's')
-			text = optarg;
-		else if (opt == 'S')
-			*shared = true;
-		else
-			err = csv_recipe_option(c, recipe, opt);
-	}
 	if (err)
 		return err;
+	*shared = csv_flag(c, "--shared");
 	if (!text && !recipe->parent_path && spec->type != CSV_VHD_DIFFERENCING)
 		return csv_missing(c, "--size");
-	c->what = c->argv[optind];
+	c->what = c->argv[1];
 	if (text)
 		err = csv_recipe_size(c, text, &spec->size);
 	if (!err)
@@ -180,13 +172,10 @@ static enum csv_err ask(struct csv_call *c, const char *path, uint32_t op)
 enum csv_err csv_cmd_vhd_info(struct csv_call *c)
 {
 	char real[PATH_MAX];
-	bool branches = false;
 	json_t *paths;
 	enum csv_err err;
 
-	while (csv_next_option(c) >= 0)
-		branches = true;
-	err = ask(c, c->argv[optind], CSV_IMAGE_INFO);
+	err = ask(c, c->argv[1], CSV_IMAGE_INFO);
 	if (!c->result)
 		return err;
 	paths = json_array();
@@ -195,7 +184,7 @@ enum csv_err csv_cmd_vhd_info(struct csv_call *c)
 	else
 		json_object_set_new(c->result, "children", json_null());
 	json_array_clear(paths);
-	if (!err && branches) {
+	if (!err && csv_flag(c, "--children")) {
 		err = csv_children_leaves(c, c->what, paths);
 		csv_out_message(c->result, "newest_child", json_string_value(json_array_get(paths, 0)));
 		csv_out_messages(c->result, "last_children", paths);

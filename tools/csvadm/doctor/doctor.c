@@ -149,12 +149,11 @@ enum csv_err csv_cmd_doctor(struct csv_call *c)
 {
 	struct csv_doctor d = { .call = c };
 
-	csv_next_option(c);
 	if (geteuid())
 		return csv_fail(&c->why, CSV_PERM, "run it as root", "this command needs root");
 	d.findings = json_array();
 	d.dirs = json_object();
-	examine(&d, c->argv + optind, c->argc - optind);
+	examine(&d, c->argv + 1, c->argc - 1);
 	if (c->json)
 		c->result =
 		    json_pack("{sb si si sO}", "healthy", !d.count[CSV_ERROR], "errors", (int)d.count[CSV_ERROR],

@@ -138,9 +138,8 @@ static enum csv_err run_remount(struct csv_call *c, const struct helper *h)
 
 static enum csv_err run_mount(struct csv_call *c, const struct helper *h)
 {
-	char verb[] = "mount", dash_o[] = "-o", dashes[] = "--", options[sizeof(h->options) + 8];
+	char options[sizeof(h->options) + 8];
 	char *lun = h->operand[0], *dir = h->operand[1];
-	char *words[] = { verb, dash_o, options, dashes, lun, dir, NULL };
 	enum csv_err err;
 
 	if (csv_has_word(h->options, "remount"))
@@ -153,11 +152,7 @@ static enum csv_err run_mount(struct csv_call *c, const struct helper *h)
 		return CSV_OK;
 	}
 	snprintf(options, sizeof(options), "%s%s", h->given['s'] ? "sloppy," : "", h->options);
-	c->argv = words;
-	c->argc = sizeof(words) / sizeof(words[0]) - 1;
-	optind = 0; /* glibc: start anew */
-	err = csv_cmd_mount(c);
-	c->argv = NULL;
+	err = csv_mount(c, lun, dir, options);
 	if (!err && !h->given['n'] && !csv_has_word(h->options, "_netdev")) /* mount(8) records _netdev by itself */
 		add_to_utab(lun, dir);
 	/* mount(8) always passes -o, and is silent on success. */

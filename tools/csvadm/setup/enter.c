@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/try.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/setup/address.h"
 #include "tools/csvadm/setup/etc.h"
@@ -20,25 +21,21 @@ struct wish {
 
 static enum csv_err parse(struct csv_call *c, struct wish *w)
 {
-	enum csv_err err = CSV_OK;
 	char host[256] = "";
-	const char *name = host;
-	int key;
+	const char *name = csv_value(c, "--name") ?: host;
 
-	while (!err && (key = csv_next_option(c)) >= 0) {
-		if (key == 'n')
-			name = optarg;
-		else if (key == 'a')
-			err = csv_address_given("--address", optarg, w->node.address[0], &c->why);
-		else
-			err = csv_address_given("--migration-address", optarg, w->migration_address, &c->why);
+	csv_given_each(c, g) {
+		if (g->option->key == 'a')
+			TRY(csv_address_given("--address", g->value, w->node.address[0], &c->why));
+		else if (g->option->key == 'm')
+			TRY(csv_address_given("--migration-address", g->value, w->migration_address, &c->why));
 	}
-	w->operand = optind < c->argc ? c->argv[optind] : NULL;
+	w->operand = c->argv[1];
 	w->named = name != host;
 	gethostname(host, sizeof(host) - 1);
 	host[strcspn(host, ".")] = 0;
 	snprintf(w->node.name, sizeof(w->node.name), "%.63s", name);
-	return err ? err : csv_check_name(c, "node", name, CSV_NODENAME_MAX);
+	return csv_check_name(c, "node", name, CSV_NODENAME_MAX);
 }
 
 /* A node that is already in the list keeps its name and address. */

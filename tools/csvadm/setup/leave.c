@@ -84,17 +84,14 @@ static enum csv_err leave(struct csv_call *c, struct csv_peers *p, bool local_on
 
 enum csv_err csv_cmd_cluster_leave(struct csv_call *c)
 {
-	bool local_only = false;
 	struct csv_peers *p;
 	enum csv_err err;
 
-	while (csv_next_option(c) >= 0)
-		local_only = true;
 	err = csv_peers_open(c, &p);
 	if (!err && p->local.kind == CSV_SETUP_NONE)
 		csv_warning(c, "this node is not in a cluster");
 	else if (!err)
-		err = leave(c, p, local_only);
+		err = leave(c, p, csv_flag(c, "--local"));
 	if (!err) {
 		c->result = json_object();
 		csv_out_str(c->result, "left",
@@ -166,10 +163,9 @@ enum csv_err csv_cmd_cluster_remove(struct csv_call *c)
 	struct csv_peers *p;
 	enum csv_err err;
 
-	csv_next_option(c);
-	if (c->argc - optind > CSV_CORO_NODES)
+	if (c->argc - 1 > CSV_CORO_NODES)
 		return csv_usage(c, "a cluster has at most %d nodes", CSV_CORO_NODES);
-	memcpy(names, c->argv + optind, (size_t)(c->argc - optind) * sizeof(names[0]));
+	memcpy(names, c->argv + 1, (size_t)(c->argc - 1) * sizeof(names[0]));
 	err = csv_peers_open(c, &p);
 	if (!err)
 		err = remove_nodes(c, p, names);

@@ -207,20 +207,18 @@ static enum csv_err add(struct csv_call *c, struct addition *a, const char *lun,
 
 enum csv_err csv_cmd_volume_add(struct csv_call *c)
 {
-	struct addition a = { 0 };
+	struct addition a = { .options = csv_value(c, "--options") };
 	enum csv_err err;
 	int lock;
 
-	while (csv_next_option(c) >= 0)
-		a.options = optarg;
 	if (a.options && csv_has_word(a.options, "foreground"))
 		return csv_usage(c, "the option foreground would block this command and the boot");
-	if (!*c->argv[optind + 1])
+	if (!*c->argv[2])
 		return csv_usage(c, "the directory's name is empty");
 	err = csv_etc_lock(&lock, &c->why);
 	if (err)
 		return err;
-	err = add(c, &a, c->argv[optind], c->argv[optind + 1]);
+	err = add(c, &a, c->argv[1], c->argv[2]);
 	close(lock);
 	free(a.fstab);
 	if (err)
@@ -304,13 +302,11 @@ static enum csv_err remove_volume(struct csv_call *c, struct removal *r, const c
 
 enum csv_err csv_cmd_volume_remove(struct csv_call *c)
 {
-	struct removal r = { 0 };
+	struct removal r = { .name = c->argv[1] };
 	char *fstab = NULL;
 	enum csv_err err;
 	int lock;
 
-	csv_next_option(c);
-	r.name = c->argv[optind];
 	err = csv_etc_lock(&lock, &c->why);
 	if (err)
 		return err;

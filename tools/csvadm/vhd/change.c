@@ -86,7 +86,7 @@ static enum csv_err resize_qcow2(struct csv_call *c, const struct csv_vm_target 
 
 enum csv_err csv_cmd_vhd_resize(struct csv_call *c)
 {
-	const char *text = NULL, *given = NULL;
+	const char *text = csv_value(c, "--size"), *given = csv_value(c, "--format");
 	struct csv_chain chain = { 0 };
 	struct csv_vm_target vm;
 	char real[PATH_MAX];
@@ -94,13 +94,10 @@ enum csv_err csv_cmd_vhd_resize(struct csv_call *c)
 	enum csv_vhd_format format;
 	enum csv_err err;
 	uint64_t size;
-	int option;
 
-	while ((option = csv_next_option(c)) >= 0)
-		*(option == 's' ? &text : &given) = optarg;
 	if (!text)
 		return csv_missing(c, "--size");
-	c->what = csv_format_operand(c->argv[optind]);
+	c->what = csv_format_operand(c->argv[1]);
 	err = csv_recipe_size(c, text, &size);
 	if (err)
 		return err;
@@ -225,25 +222,17 @@ static enum csv_err set_parent(struct csv_call *c, struct csv_chain *chain, stru
 enum csv_err csv_cmd_vhd_set_parent(struct csv_call *c)
 {
 	struct csv_chain chain = { 0 }, parent = { 0 };
-	const char *path = NULL;
-	bool force = false;
+	const char *path = csv_value(c, "--parent");
 	enum csv_err err;
-	int option;
 
-	while ((option = csv_next_option(c)) >= 0) {
-		if (option == 'p')
-			path = optarg;
-		else
-			force = true;
-	}
 	if (!path)
 		return csv_missing(c, "--parent");
-	c->what = c->argv[optind];
+	c->what = c->argv[1];
 	err = open_new_parent(c, &parent, path);
 	if (!err)
 		err = csv_chain_open_container(&chain, c->what, CSV_CHAIN_WRITE | CSV_CHAIN_ALONE, &c->why);
 	if (!err)
-		err = set_parent(c, &chain, &parent, force);
+		err = set_parent(c, &chain, &parent, csv_flag(c, "--force"));
 	csv_chain_close(&parent, err, NULL);
 	return finish(c, &chain, err);
 }

@@ -68,13 +68,11 @@ static enum csv_err check(struct csv_call *c, struct csv_chain *chain)
 enum csv_err csv_cmd_vhd_check(struct csv_call *c)
 {
 	enum csv_vhd_format format;
-	const char *given = NULL;
+	const char *given = csv_value(c, "--format");
 	struct csv_chain chain;
 	enum csv_err err;
 
-	while (csv_next_option(c) >= 0)
-		given = optarg;
-	c->what = csv_format_operand(c->argv[optind]);
+	c->what = csv_format_operand(c->argv[1]);
 	err = csv_format_choose(c, c->what, "--format", given, false, &format);
 	if (err)
 		return err;

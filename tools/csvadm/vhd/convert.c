@@ -162,20 +162,11 @@ enum csv_err csv_cmd_vhd_convert(struct csv_call *c)
 {
 	struct csv_recipe recipe = { 0 };
 	struct csv_chain source = { 0 };
-	const char *given = NULL, *from, *to;
-	enum csv_err err = CSV_OK;
-	int option;
+	const char *from = c->argv[1], *to = c->argv[2];
+	enum csv_err err = csv_recipe_options(c, &recipe);
 
-	while (!err && (option = csv_next_option(c)) >= 0) {
-		if (option == 'f')
-			given = optarg;
-		else
-			err = csv_recipe_option(c, &recipe, option);
-	}
 	if (err)
 		return err;
-	from = c->argv[optind];
-	to = c->argv[optind + 1];
 	recipe.spec.format = csv_vhd_format_of_name(to);
 	c->what = to;
 	err = check_name(c, to);
@@ -183,7 +174,7 @@ enum csv_err csv_cmd_vhd_convert(struct csv_call *c)
 		err = csv_recipe_open_parent(c, &recipe, to);
 	if (!err) {
 		c->what = from;
-		err = open_source(c, &source, from, given);
+		err = open_source(c, &source, from, csv_value(c, "--source-format"));
 	}
 	if (!err) {
 		c->what = to;

@@ -8,6 +8,7 @@
 #include <sys/xattr.h>
 
 #include "csv/merged.h"
+#include "lib/base/try.h"
 #include "lib/text/size.h"
 #include "tools/csvadm/vhd/draft.h"
 #include "tools/csvadm/vhd/format.h"
@@ -24,40 +25,39 @@ enum csv_err csv_recipe_size(struct csv_call *c, const char *text, uint64_t *siz
 			"'%.40s' is not a valid size for a disk", text);
 }
 
-static enum csv_err parse_type(struct csv_call *c, enum csv_vhd_type *type)
+static enum csv_err parse_type(struct csv_call *c, const char *text, enum csv_vhd_type *type)
 {
 	for (*type = CSV_VHD_FIXED; *type <= CSV_VHD_DIFFERENCING; (*type)++)
-		if (!strcmp(optarg, csv_vhd_type_name(*type)))
+		if (!strcmp(text, csv_vhd_type_name(*type)))
 			return CSV_OK;
-	return csv_usage(c, "--type %.40s: the types are fixed, dynamic and differencing", optarg);
+	return csv_usage(c, "--type %.40s: the types are fixed, dynamic and differencing", text);
 }
 
-static enum csv_err parse_unit(struct csv_call *c, const char *option, uint32_t *unit)
+static enum csv_err parse_unit(struct csv_call *c, const struct csv_given *g, uint32_t *unit)
 {
 	uint64_t bytes;
 
-	if (!csv_size(optarg, &bytes) || !bytes || bytes > UINT32_MAX)
-		return csv_usage(c, "%s %.40s: not a valid size", option, optarg);
+	if (!csv_size(g->value, &bytes) || !bytes || bytes > UINT32_MAX)
+		return csv_usage(c, "--%s %.40s: not a valid size", g->option->name, g->value);
 	*unit = (uint32_t)bytes;
 	return CSV_OK;
 }
 
-enum csv_err csv_recipe_option(struct csv_call *c, struct csv_recipe *recipe, int option)
+enum csv_err csv_recipe_options(struct csv_call *c, struct csv_recipe *recipe)
 {
-	switch (option) {
-	case 't':
-		recipe->typed = true;
-		return parse_type(c, &recipe->spec.type);
-	case 'b':
-		return parse_unit(c, "--block-size", &recipe->spec.block_size);
-	case 'l':
-		return parse_unit(c, "--logical-sector-size", &recipe->spec.sector_size);
-	case 'y':
-		return parse_unit(c, "--physical-sector-size", &recipe->spec.physical_sector_size);
-	default:
-		recipe->parent_path = optarg;
-		return CSV_OK;
+	recipe->typed = csv_value(c, "--type") != NULL;
+	recipe->parent_path = csv_value(c, "--parent");
+	csv_given_each(c, g) {
+		if (g->option->key == 't')
+			TRY(parse_type(c, g->value, &recipe->spec.type));
+		else if (g->option->key == 'b')
+			TRY(parse_unit(c, g, &recipe->spec.block_size));
+		else if (g->option->key == 'l')
+			TRY(parse_unit(c, g, &recipe->spec.sector_size));
+		else if (g->option->key == 'y')
+			TRY(parse_unit(c, g, &recipe->spec.physical_sector_size));
 	}
+	return CSV_OK;
 }
 
 enum csv_err csv_recipe_relative(const char *child, const struct csv_chain *parent, char relative[PATH_MAX],

@@ -14,9 +14,9 @@ struct csv_recipe {
 	char relative[PATH_MAX];
 };
 
-/* Takes one of the options --type, --parent, --block-size, --logical-sector-size and --physical-sector-size. */
-enum csv_err csv_recipe_option(struct csv_call *c, struct csv_recipe *recipe, int option);
-/* After the last option: settles the type, and opens the parent of the future disk `path`, if it has one. */
+/* Reads the options --type, --parent, --block-size, --logical-sector-size and --physical-sector-size. */
+enum csv_err csv_recipe_options(struct csv_call *c, struct csv_recipe *recipe);
+/* After that: settles the type, and opens the parent of the future disk `path`, if it has one. */
 enum csv_err csv_recipe_open_parent(struct csv_call *c, struct csv_recipe *recipe, const char *path);
 /* Warns if the name or the size of the new disk `path` will surprise somebody. */
 void csv_recipe_warn(struct csv_call *c, const struct csv_vhd_spec *spec, const char *path);

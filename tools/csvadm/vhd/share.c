@@ -204,13 +204,11 @@ enum csv_err csv_cmd_vhd_share(struct csv_call *c)
 {
 	struct csv_ioctl_image image;
 	enum csv_vhd_format format = CSV_VHD_RAW;
-	const char *given = NULL;
+	const char *given = csv_value(c, "--format");
 	char real[PATH_MAX];
 	enum csv_err err;
 
-	while (csv_next_option(c) >= 0)
-		given = optarg;
-	c->what = c->argv[optind];
+	c->what = c->argv[1];
 	err = resolve(c->what, real, &image, &c->why);
 	if (!err)
 		err = csv_format_choose(c, c->what, "--format", given, true, &format);

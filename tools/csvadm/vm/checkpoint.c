@@ -230,20 +230,20 @@ static enum csv_err change(struct csv_ckpt_vm *vm, enum csv_ckpt_action action)
 static enum csv_err run(struct csv_ckpt_vm *vm, json_t *given)
 {
 	struct csv_call *c = vm->c;
-	const char *verb = c->argv[optind];
+	const char *verb = c->argv[1];
 	bool lists = !strcmp(verb, "list");
 	enum csv_ckpt_action action = !strcmp(verb, "create")	? CSV_CKPT_CREATE
 				      : !strcmp(verb, "delete") ? CSV_CKPT_DELETE
 								: CSV_CKPT_REVERT;
 
-	vm->name = optind + 2 < c->argc ? c->argv[optind + 2] : NULL;
+	vm->name = c->argv[3];
 	if (action == CSV_CKPT_REVERT && !lists && strcmp(verb, "revert") != 0)
 		return csv_usage(c, "'%.80s' is not create, list, delete or revert", verb);
 	if (!lists && !vm->name)
 		return csv_usage(c, "the argument NAME is missing");
 	if (vm->name && csv_check_name(c, "checkpoint", vm->name, CSV_CKPT_NAME_MAX))
 		return CSV_USAGE;
-	TRY(csv_vm_target(c, c->argv[optind + 1], &vm->target));
+	TRY(csv_vm_target(c, c->argv[2], &vm->target));
 	TRY(csv_ckpt_find_disks(vm, given));
 	if (!lists)
 		TRY(change(vm, action));
@@ -269,14 +269,13 @@ enum csv_err csv_cmd_vm_checkpoint(struct csv_call *c)
 		return CSV_NOMEM;
 	vm->c = c;
 	given = json_array();
-	for (int option; (option = csv_next_option(c)) >= 0;) {
-		vm->partial |= option == 'p';
-		vm->drop_later |= option == 'l';
-		vm->thin |= option == 't';
-		vm->no_freeze |= option == 'F';
-		if (option == 'd')
-			json_array_append_new(given, json_string_nocheck(optarg));
-	}
+	vm->partial = csv_flag(c, "--partial");
+	vm->drop_later = csv_flag(c, "--drop-later");
+	vm->thin = csv_flag(c, "--thin");
+	vm->no_freeze = csv_flag(c, "--no-freeze");
+	csv_given_each(c, g)
+		if (g->option->key == 'd')
+			json_array_append_new(given, json_string_nocheck(g->value));
 	err = run(vm, given);
 	json_decref(given);
 	csv_ckpt_free(vm);

@@ -6,6 +6,7 @@
 #include <strings.h>
 #include <sys/mman.h>
 
+#include "lib/base/try.h"
 #include "lib/text/json.h"
 #include "tools/csvadm/vm/create.h"
 #include "tools/csvadm/vm/import_files.h"
@@ -27,16 +28,15 @@ struct import {
 	struct csv_vm_resolver files;
 };
 
-static enum csv_err add_pair(struct csv_call *c, const char *option, const char *form, const char **list,
-			     unsigned *count)
+static enum csv_err add_pair(struct csv_call *c, const struct csv_given *g, const char **list, unsigned *count)
 {
-	const char *equals = strrchr(optarg, '=');
+	const char *equals = strrchr(g->value, '=');
 
-	if (!equals || equals == optarg || !equals[1])
-		return csv_usage(c, "%s %.80s is not of the form %s", option, optarg, form);
+	if (!equals || equals == g->value || !equals[1])
+		return csv_usage(c, "--%s %.80s is not of the form %s", g->option->name, g->value, g->option->value);
 	if (*count == PAIRS_MAX)
-		return csv_usage(c, "%s is given more than %d times", option, PAIRS_MAX);
-	list[(*count)++] = optarg;
+		return csv_usage(c, "--%s is given more than %d times", g->option->name, PAIRS_MAX);
+	list[(*count)++] = g->value;
 	return CSV_OK;
 }
 
@@ -44,24 +44,21 @@ static enum csv_err parse(struct import *m)
 {
 	struct csv_vm_request *r = &m->request;
 	struct csv_call *c = m->c;
-	enum csv_err err = CSV_OK;
-	int key;
 
-	while (!err && (key = csv_next_option(c)) >= 0) {
-		if (key == 'N')
-			err = csv_vm_request_check_name(c, r->name = optarg);
-		else if (key == 's')
-			err = add_pair(c, "--switch", "SWITCH=BRIDGE", m->switches, &m->nswitches);
-		else if (key == 'm')
-			err = add_pair(c, "--map", "WINDOWS-PATH=PATH", m->maps, &m->nmaps);
-		else if (key == 'a')
-			err = csv_vm_request_accel(c, r, optarg);
-		else if (key == 'b')
-			m->bridge = optarg;
-		r->for_libvirt |= key == 'l';
-		m->dry_run |= key == 'n';
+	m->bridge = csv_value(c, "--bridge");
+	m->dry_run = csv_flag(c, "--dry-run");
+	r->for_libvirt = csv_flag(c, "--libvirt");
+	csv_given_each(c, g) {
+		if (g->option->key == 'N')
+			TRY(csv_vm_request_check_name(c, r->name = g->value));
+		else if (g->option->key == 's')
+			TRY(add_pair(c, g, m->switches, &m->nswitches));
+		else if (g->option->key == 'm')
+			TRY(add_pair(c, g, m->maps, &m->nmaps));
+		else if (g->option->key == 'a')
+			TRY(csv_vm_request_accel(c, r, g->value));
 	}
-	return err;
+	return CSV_OK;
 }
 
 /* `more` ends with NULL. The caller drops *answer, unless that is NULL. */
@@ -260,7 +257,7 @@ enum csv_err csv_cmd_vm_import(struct csv_call *c)
 	if (!err)
 		err = csv_vm_need_root(c);
 	if (!err)
-		err = ask(c, "read", c->argv[optind], m.maps, &m.vm);
+		err = ask(c, "read", c->argv[1], m.maps, &m.vm);
 	if (!err)
 		err = fill_request(&m);
 	if (!err && r->for_libvirt)

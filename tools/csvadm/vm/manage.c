@@ -21,11 +21,8 @@ static json_t *read_options(struct csv_call *c)
 {
 	json_t *request = json_object();
 
-	for (int key; (key = csv_next_option(c)) >= 0;)
-		for (const struct csv_option *o = c->command->options; o->name; o++)
-			if (o->key == key)
-				json_object_set_new(request, o->name,
-						    o->value ? json_string_nocheck(optarg) : json_true());
+	csv_given_each(c, g)
+		json_object_set_new(request, g->option->name, g->value ? json_string_nocheck(g->value) : json_true());
 	return request;
 }
 
@@ -84,7 +81,7 @@ static enum csv_err add_vm(struct csv_call *c, json_t *request, struct csv_vm_ta
 	enum csv_err err;
 
 	TRY(csv_vm_need_root(c));
-	TRY(csv_vm_target(c, c->argv[optind], vm));
+	TRY(csv_vm_target(c, c->argv[1], vm));
 	err = csv_vm_locate(c, vm);
 	if (err == CSV_NOENT) {
 		json_object_set_new(request, "not_found", json_pack("[ss]", c->why.text, c->why.hint));
@@ -109,7 +106,7 @@ static enum csv_err add_volume(struct csv_call *c, json_t *request)
 
 static enum csv_err clone_vm(struct csv_call *c, json_t *request)
 {
-	const char *name = c->argv[optind + 1];
+	const char *name = c->argv[2];
 	struct csv_vm_target vm = { 0 };
 	enum csv_err err;
 
@@ -126,7 +123,7 @@ static enum csv_err clone_vm(struct csv_call *c, json_t *request)
 
 static enum csv_err backup(struct csv_call *c, json_t *request)
 {
-	const char *dest = c->argv[optind + 1];
+	const char *dest = c->argv[2];
 	struct csv_vm_target vm;
 
 	TRY(add_vm(c, request, &vm));
@@ -135,7 +132,7 @@ static enum csv_err backup(struct csv_call *c, json_t *request)
 
 static enum csv_err restore(struct csv_call *c, json_t *request)
 {
-	const char *source = c->argv[optind];
+	const char *source = c->argv[1];
 
 	if (json_object_get(request, "name"))
 		TRY(csv_vm_request_check_name(c, csv_json_text(request, "name")));

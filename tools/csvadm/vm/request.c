@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/try.h"
 #include "lib/text/number.h"
 #include "lib/text/size.h"
 #include "tools/csvadm/vhd/format.h"
@@ -21,14 +22,14 @@
 #define DISK_MAX (64ull << 40)
 #define SECTOR 512
 
-static enum csv_err parse_memory(struct csv_call *c, uint64_t *mib)
+static enum csv_err parse_memory(struct csv_call *c, const char *text, uint64_t *mib)
 {
 	uint64_t bytes;
 
-	if (!csv_number(optarg, 0, UINT64_MAX, mib))
-		*mib = csv_size(optarg, &bytes) ? bytes >> 20 : 0;
+	if (!csv_number(text, 0, UINT64_MAX, mib))
+		*mib = csv_size(text, &bytes) ? bytes >> 20 : 0;
 	if (*mib < CSV_VM_MEMORY_MIN_MIB || *mib > CSV_VM_MEMORY_MAX_MIB)
-		return csv_usage(c, "--memory %.40s is not a size from 16M to 4T, such as 2G", optarg);
+		return csv_usage(c, "--memory %.40s is not a size from 16M to 4T, such as 2G", text);
 	return CSV_OK;
 }
 
@@ -120,40 +121,28 @@ enum csv_err csv_vm_request_check_name(struct csv_call *c, const char *name)
 	return err;
 }
 
-static enum csv_err parse_option(struct csv_call *c, struct csv_vm_request *r, int key)
+static enum csv_err parse_option(struct csv_call *c, struct csv_vm_request *r, const struct csv_given *g)
 {
-	switch (key) {
+	switch (g->option->key) {
 	case 'd':
-		return csv_vm_request_add(c, r, CSV_VM_EXISTING_DISK, optarg);
+		return csv_vm_request_add(c, r, CSV_VM_EXISTING_DISK, g->value);
 	case 'i':
-		return csv_vm_request_add(c, r, CSV_VM_IMPORTED_DISK, optarg);
+		return csv_vm_request_add(c, r, CSV_VM_IMPORTED_DISK, g->value);
 	case 't':
-		return csv_vm_request_add(c, r, CSV_VM_CHILD_DISK, optarg);
+		return csv_vm_request_add(c, r, CSV_VM_CHILD_DISK, g->value);
 	case 's':
-		return csv_vm_request_add(c, r, CSV_VM_NEW_DISK, optarg);
+		return csv_vm_request_add(c, r, CSV_VM_NEW_DISK, g->value);
 	case 'o':
-		return csv_vm_request_add(c, r, CSV_VM_ISO, optarg);
+		return csv_vm_request_add(c, r, CSV_VM_ISO, g->value);
 	case 'b':
-		return csv_vm_request_add(c, r, CSV_VM_NIC, optarg);
+		return csv_vm_request_add(c, r, CSV_VM_NIC, g->value);
 	case 'm':
-		return parse_memory(c, &r->memory_mib);
+		return parse_memory(c, g->value, &r->memory_mib);
 	case 'p':
-		return csv_number_option(c, "--cpus", 1, CSV_VM_CPUS_MAX, &r->cpus);
+		return csv_given_number(c, g, 1, CSV_VM_CPUS_MAX, &r->cpus);
 	case 'a':
-		return csv_vm_request_accel(c, r, optarg);
-	case 'u':
-	case 'S':
-		r->uefi = true;
-		r->secure_boot |= key == 'S';
-		return CSV_OK;
-	case 'T':
-		r->tpm = true;
-		return CSV_OK;
-	case 'v':
-		r->volume = optarg;
-		return CSV_OK;
+		return csv_vm_request_accel(c, r, g->value);
 	default:
-		r->vnc = true;
 		return CSV_OK;
 	}
 }
@@ -169,18 +158,15 @@ static unsigned count(const struct csv_vm_request *r, enum csv_vm_device_kind ki
 
 enum csv_err csv_vm_request_parse(struct csv_call *c, struct csv_vm_request *r)
 {
-	enum csv_err err = CSV_OK;
-	int key;
-
-	*r = (struct csv_vm_request){ .memory_mib = 1024, .cpus = 1 };
-	while (!err && (key = csv_next_option(c)) >= 0)
-		err = parse_option(c, r, key);
-	if (err)
-		return err;
-	r->name = c->argv[optind];
-	err = csv_vm_request_check_name(c, r->name);
-	if (err)
-		return err;
+	*r = (struct csv_vm_request){ .name = c->argv[1], .memory_mib = 1024, .cpus = 1 };
+	r->volume = csv_value(c, "--volume");
+	r->secure_boot = csv_flag(c, "--secure-boot");
+	r->uefi = csv_flag(c, "--uefi") || r->secure_boot;
+	r->tpm = csv_flag(c, "--tpm");
+	r->vnc = csv_flag(c, "--vnc");
+	csv_given_each(c, g)
+		TRY(parse_option(c, r, g));
+	TRY(csv_vm_request_check_name(c, r->name));
 	if (count(r, CSV_VM_ISO) > CDROMS_MAX)
 		return csv_usage(c, "a VM can have at most %d ISO images", CDROMS_MAX);
 	if (count(r, CSV_VM_NIC) == r->ndevices)

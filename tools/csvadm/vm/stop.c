@@ -20,6 +20,7 @@
 #include <unistd.h>
 
 #include "lib/base/log.h"
+#include "lib/base/try.h"
 #include "lib/vm/vmfile.h"
 #include "vm/running.h"
 #include "lib/base/thread.h"
@@ -302,23 +303,14 @@ static enum csv_err stop_one(struct csv_call *c, const struct options *options, 
 
 enum csv_err csv_cmd_vm_stop(struct csv_call *c)
 {
-	struct options options = { .run_dir = c->run_dir, .timeout_s = UINT64_MAX };
-	enum csv_err err = CSV_OK;
-	int key;
+	struct options options = { .run_dir = c->run_dir,
+				   .all = csv_flag(c, "--all"),
+				   .force = csv_flag(c, "--force") };
 
-	while (!err && (key = csv_next_option(c)) >= 0) {
-		options.all |= key == 'a';
-		options.force |= key == 'f';
-		if (key == 't')
-			err = csv_number_option(c, "--timeout", 0, TIMEOUT_MAX_S, &options.timeout_s);
-	}
-	if (!err && options.all == (optind < c->argc))
-		err = csv_usage(c, "give either the name of a VM or --all");
-	if (!err)
-		err = csv_vm_need_root(c);
-	if (err)
-		return err;
-	if (options.timeout_s == UINT64_MAX)
-		options.timeout_s = options.force ? 0 : TIMEOUT_DEFAULT_S;
-	return options.all ? stop_all(c, &options) : stop_one(c, &options, c->argv[optind]);
+	options.timeout_s = options.force ? 0 : TIMEOUT_DEFAULT_S;
+	TRY(csv_number_option(c, "--timeout", 0, TIMEOUT_MAX_S, &options.timeout_s));
+	if (options.all == (c->argc > 1))
+		return csv_usage(c, "give either the name of a VM or --all");
+	TRY(csv_vm_need_root(c));
+	return options.all ? stop_all(c, &options) : stop_one(c, &options, c->argv[1]);
 }

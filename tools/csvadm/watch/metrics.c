@@ -45,11 +45,9 @@ static enum csv_err write_file(struct csv_call *c, const char *path, const struc
 enum csv_err csv_cmd_metrics(struct csv_call *c)
 {
 	struct scrape scrape;
-	const char *path = NULL;
+	const char *path = csv_value(c, "--output");
 	enum csv_err err;
 
-	while (csv_next_option(c) >= 0)
-		path = optarg;
 	if (c->json)
 		return csv_usage(c, "metrics have no JSON form; csvadm top and csvadm status have one");
 	if (path && !*path)

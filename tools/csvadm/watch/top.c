@@ -8,6 +8,7 @@
 #include <termios.h>
 #include <unistd.h>
 
+#include "lib/base/try.h"
 #include "tools/csvadm/watch/report.h"
 
 #define INTERVAL_MIN_S 0.1
@@ -40,19 +41,17 @@ static enum csv_err parse_interval(struct csv_call *c, const char *text, uint64_
 static enum csv_err parse(struct csv_call *c, struct top *t)
 {
 	const char *term = getenv("TERM");
-	enum csv_err err = CSV_OK;
-	int opt;
 
-	while (!err && (opt = csv_next_option(c)) >= 0)
-		err = opt == 'i' ? parse_interval(c, optarg, &t->interval_ns)
-				 : csv_number_option(c, "--count", 1, UINT32_MAX, &t->count);
+	csv_given_each(c, g)
+		TRY(g->option->key == 'i' ? parse_interval(c, g->value, &t->interval_ns)
+					  : csv_given_number(c, g, 1, UINT32_MAX, &t->count));
 	/* Like iostat: a script that gives neither option gets one report. */
 	if (!t->count && !t->interval_ns && (c->json || !isatty(STDOUT_FILENO)))
 		t->count = 1;
 	if (!t->interval_ns)
 		t->interval_ns = 1000000000;
 	t->terminal = !c->json && t->count != 1 && isatty(STDOUT_FILENO) && !(term && !strcmp(term, "dumb"));
-	return err;
+	return CSV_OK;
 }
 
 /* ---- the keyboard ---- */
