@@ -5,45 +5,33 @@
 #include <string.h>
 
 #include "lib/text/nearest.h"
+#include "tools/csvadm/cli/ask.h"
 
 #define ANSWER_MS 2000 /* a suggestion is not worth a longer wait */
 
-struct names {
-	enum csv_name_kind kind;
-	json_t *set;
-};
-
-static void add(struct names *n, const char *name, size_t size)
-{
-	if (*name && memchr(name, 0, size))
-		json_object_set_new(n->set, name, json_true());
-}
-
-static void on_answer(void *arg, const struct csv_msg *msg)
-{
-	struct names *n = arg;
-
-	if (n->kind == CSV_NAMES_VOLUME && msg->type == CSV_MSG_STATUS_VOLUME)
-		add(n, msg->volume.name, sizeof(msg->volume.name));
-	else if (n->kind == CSV_NAMES_NODE && msg->type == CSV_MSG_STATUS_NODE)
-		add(n, msg->node.name, sizeof(msg->node.name));
-	else if (n->kind == CSV_NAMES_VM && msg->type == CSV_MSG_HANDLE)
-		add(n, msg->handle.vm, sizeof(msg->handle.vm));
-}
-
 json_t *csv_known_names(const struct csv_call *c, enum csv_name_kind kind)
 {
-	static const enum csv_msg_type requests[] = {
-		[CSV_NAMES_VOLUME] = CSV_MSG_STATUS,
-		[CSV_NAMES_NODE] = CSV_MSG_NODE_LIST,
-		[CSV_NAMES_VM] = CSV_MSG_HANDLE_LIST,
+	static const struct {
+		enum csv_msg_type request, record;
+	} kinds[] = {
+		[CSV_NAMES_VOLUME] = { CSV_MSG_STATUS, CSV_MSG_STATUS_VOLUME },
+		[CSV_NAMES_NODE] = { CSV_MSG_NODE_LIST, CSV_MSG_STATUS_NODE },
+		[CSV_NAMES_VM] = { CSV_MSG_HANDLE_LIST, CSV_MSG_HANDLE },
 	};
 	struct csv_call quiet = { .run_dir = c->run_dir, .timeout_ms = ANSWER_MS };
-	struct names n = { .kind = kind, .set = json_object() };
-	struct csv_msg req = { .type = requests[kind] };
+	json_t *names = json_object();
+	CSV_ANSWER(a);
 
-	csv_lockd_ask(&quiet, &req, on_answer, &n);
-	return n.set;
+	csv_ask(&quiet, &a, CSV_REQUEST(kinds[kind].request), NULL);
+	csv_answer_each(&a, kinds[kind].record, m) {
+		const char *name = kind == CSV_NAMES_VOLUME ? m->volume.name
+				   : kind == CSV_NAMES_NODE ? m->node.name
+							    : m->handle.vm;
+
+		if (*name && (kind != CSV_NAMES_VM || memchr(name, 0, sizeof(m->handle.vm))))
+			json_object_set_new(names, name, json_true());
+	}
+	return names;
 }
 
 void csv_suggest_among(struct csv_call *c, json_t *names, const char *typed)

@@ -12,6 +12,8 @@
 
 #include <linux/fs.h>
 
+#include "lib/base/try.h"
+#include "tools/csvadm/cli/ask.h"
 #include "tools/csvadm/volume/claims.h"
 #include "tools/csvadm/volume/image.h"
 #include "tools/csvadm/volume/onvolume.h"
@@ -78,29 +80,15 @@ static bool on_claim(void *arg, const struct csv_claim_file *f)
 	return true;
 }
 
-struct places {
-	struct csv_call *c;
-	json_t *disks;
-	enum csv_err err;
-};
-
-static void on_volume(void *arg, const struct csv_msg *msg)
-{
-	struct places *p = arg;
-	char dir[512];
-
-	if (msg->type != CSV_MSG_STATUS_VOLUME || !*msg->volume.mount || p->err)
-		return;
-	snprintf(dir, sizeof(dir), "%.255s", msg->volume.mount);
-	p->err = csv_claims_each(dir, on_claim, p->disks, &p->c->why);
-}
-
 static enum csv_err list_all(struct csv_call *c, json_t *disks)
 {
-	struct places p = { .c = c, .disks = disks };
-	enum csv_err err = csv_lockd_ask(c, &(struct csv_msg){ .type = CSV_MSG_STATUS }, on_volume, &p);
+	CSV_ANSWER(a);
 
-	return err ? err : p.err;
+	TRY(csv_ask(c, &a, CSV_REQUEST(CSV_MSG_STATUS), &c->why));
+	csv_answer_each(&a, CSV_MSG_STATUS_VOLUME, m)
+		if (*m->volume.mount)
+			TRY(csv_claims_each(m->volume.mount, on_claim, disks, &c->why));
+	return CSV_OK;
 }
 
 enum csv_err csv_cmd_disk_list(struct csv_call *c)

@@ -12,7 +12,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/try.h"
 #include "lib/text/json.h"
+#include "tools/csvadm/cli/ask.h"
 #include "vm/running.h"
 #include "lib/host/statedir.h"
 #include "migrate/source/foreign.h"
@@ -68,19 +70,16 @@ static enum csv_err mark(bool drained, struct csv_why *why)
 
 /* ---- who is there, and where to ---------------------------------------------------------- */
 
-static void on_node(void *arg, const struct csv_msg *msg)
+static void add_node(struct drain *d, const struct csv_msg_node *node)
 {
-	struct drain *d = arg;
 	struct node *n = &d->to[d->nto];
 
-	if (msg->type != CSV_MSG_STATUS_NODE)
-		return;
-	if (msg->node.self) {
-		snprintf(d->self, sizeof(d->self), "%.63s", msg->node.name);
-		d->self_id = msg->node.nodeid;
-	} else if (!strcmp(msg->node.state, "member") && d->nto < CSV_SLOTS_MAX) {
-		snprintf(n->name, sizeof(n->name), "%.63s", msg->node.name);
-		n->id = msg->node.nodeid;
+	if (node->self) {
+		snprintf(d->self, sizeof(d->self), "%.63s", node->name);
+		d->self_id = node->nodeid;
+	} else if (!strcmp(node->state, "member") && d->nto < CSV_SLOTS_MAX) {
+		snprintf(n->name, sizeof(n->name), "%.63s", node->name);
+		n->id = node->nodeid;
 		d->nto++;
 	}
 }
@@ -261,21 +260,21 @@ static enum csv_err drain(struct drain *d)
 /* The one argument, if any, is this node: VMs can only be sent away from where they are. */
 static enum csv_err open_node(struct drain *d)
 {
-	struct csv_msg req = { .type = CSV_MSG_NODE_LIST };
 	struct csv_call *c = d->c;
-	enum csv_err err;
+	const char *name = c->argv[1];
+	CSV_ANSWER(a);
 
-	if (c->argc == 2 && csv_check_name(c, "node", c->argv[1], CSV_NODENAME_MAX))
-		return CSV_USAGE;
-	err = csv_lockd(c, &d->cl, NULL);
-	if (!err)
-		err = csv_client_call(d->cl, &req, c->timeout_ms, on_node, d, &c->why);
-	if (!err && c->argc == 2 && strcmp(c->argv[1], d->self)) {
-		err = csv_fail(&c->why, CSV_USAGE, "run the command on that node", "this node is %s, not %s", d->self,
-			       c->argv[1]);
-		csv_suggest(c, CSV_NAMES_NODE, c->argv[1]);
-	}
-	return err;
+	if (name)
+		TRY(csv_check_name(c, "node", name, CSV_NODENAME_MAX));
+	TRY(csv_lockd(c, &d->cl, NULL));
+	TRY(csv_client_call(d->cl, CSV_REQUEST(CSV_MSG_NODE_LIST), c->timeout_ms, csv_answer_add, &a, &c->why));
+	csv_answer_each(&a, CSV_MSG_STATUS_NODE, m)
+		add_node(d, &m->node);
+	if (!name || !strcmp(name, d->self))
+		return CSV_OK;
+	csv_fail(&c->why, CSV_USAGE, "run the command on that node", "this node is %s, not %s", d->self, name);
+	csv_suggest(c, CSV_NAMES_NODE, name);
+	return CSV_USAGE;
 }
 
 /* A drained node is stopped next. The VMs of a node that needs its relay would then lose their disks. */
@@ -317,7 +316,7 @@ enum csv_err csv_cmd_node_undrain(struct csv_call *c)
 	if (!err)
 		err = mark(false, &c->why);
 	if (!err) /* This makes csvlockd tell the other nodes. */
-		csv_client_call(d.cl, &(struct csv_msg){ .type = CSV_MSG_NODE_LIST }, c->timeout_ms, NULL, NULL, NULL);
+		csv_client_call(d.cl, CSV_REQUEST(CSV_MSG_NODE_LIST), c->timeout_ms, NULL, NULL, NULL);
 	csv_client_close(d.cl);
 	if (err)
 		return err;

@@ -6,6 +6,7 @@
 #include "lib/base/try.h"
 #include "lib/lock/lock_use.h"
 #include "lib/text/json.h"
+#include "tools/csvadm/cli/ask.h"
 #include "tools/csvadm/cli/suggest.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/volume/volumes.h"
@@ -89,14 +90,10 @@ static const char *handle_state(uint32_t state)
 	return state < sizeof(names) / sizeof(names[0]) ? names[state] : "?";
 }
 
-static void on_handle(void *arg, const struct csv_msg *msg)
+static json_t *handle_json(const struct csv_msg_handle *h)
 {
-	const struct csv_msg_handle *h = &msg->handle;
-	json_t *o;
+	json_t *o = json_object();
 
-	if (msg->type != CSV_MSG_HANDLE)
-		return;
-	o = json_object();
 	csv_out_u64(o, "id", h->id);
 	csv_out_str(o, "path", h->path);
 	csv_out_str(o, "node", h->node);
@@ -106,25 +103,24 @@ static void on_handle(void *arg, const struct csv_msg *msg)
 	csv_out_u64(o, "epoch", h->epoch);
 	csv_out_str(o, "vm", h->vm);
 	csv_out_str(o, "volume", h->volume);
-	json_array_append_new(arg, o);
+	return o;
 }
 
 enum csv_err csv_cmd_handle_list(struct csv_call *c)
 {
 	struct csv_msg req = { .type = CSV_MSG_HANDLE_LIST };
-	struct csv_client *cl;
 	enum csv_err err;
+	CSV_ANSWER(a);
 
 	csv_given_each(c, g) {
 		TRY(csv_check_vm_name(c, g->value));
 		snprintf(req.handle.vm, sizeof(req.handle.vm), "%s", g->value);
 	}
-	err = csv_lockd(c, &cl, NULL);
-	if (err)
+	err = csv_ask(c, &a, &req, &c->why);
+	if (!a.client)
 		return err;
-	c->result = json_object();
-	json_object_set_new(c->result, "handles", json_array());
-	err = csv_client_call(cl, &req, c->timeout_ms, on_handle, json_object_get(c->result, "handles"), &c->why);
-	csv_client_close(cl);
+	c->result = json_pack("{s[]}", "handles");
+	csv_answer_each(&a, CSV_MSG_HANDLE, m)
+		json_array_append_new(json_object_get(c->result, "handles"), handle_json(&m->handle));
 	return err;
 }

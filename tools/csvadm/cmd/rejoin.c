@@ -13,6 +13,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/host/mountfile.h"
+#include "tools/csvadm/cli/ask.h"
 #include "tools/csvadm/csvadm.h"
 
 #define LOOK_MS 200
@@ -51,13 +52,8 @@ static bool is_coming_back(const struct rejoin *r, const struct csv_msg_volume *
 	       !csv_mountfile_served(&f);
 }
 
-static void on_volume(void *arg, const struct csv_msg *msg)
+static void note_volume(struct rejoin *r, const struct csv_msg_volume *now)
 {
-	struct rejoin *r = arg;
-	const struct csv_msg_volume *now = &msg->volume;
-
-	if (msg->type != CSV_MSG_STATUS_VOLUME || !memchr(now->mount, 0, sizeof(now->mount)))
-		return;
 	if (r->first && !strncmp(now->reason, CSV_ROLLED_BACK, sizeof(now->reason))) {
 		memcpy(r->rolled_back, now->mount, sizeof(r->rolled_back));
 	} else if (r->first && (is_out(now) || is_coming_back(r, now)) && r->n < sizeof(r->v) / sizeof(r->v[0])) {
@@ -79,16 +75,15 @@ static void on_volume(void *arg, const struct csv_msg *msg)
 /* A csvfs that does not answer is told of as such; what the others say counts. */
 static enum csv_err look(struct csv_call *c, struct rejoin *r)
 {
-	struct csv_msg req = { .type = CSV_MSG_STATUS };
-	struct csv_client *cl;
-	enum csv_err err = csv_lockd(c, &cl, NULL);
+	CSV_ANSWER(a);
+	enum csv_err err = csv_ask(c, &a, CSV_REQUEST(CSV_MSG_STATUS), &c->why);
 
-	if (err)
+	if (!a.client)
 		return err;
 	for (unsigned i = 0; i < r->n; i++)
 		r->v[i].seen = false;
-	err = csv_client_call(cl, &req, c->timeout_ms, on_volume, r, &c->why);
-	csv_client_close(cl);
+	csv_answer_each(&a, CSV_MSG_STATUS_VOLUME, m)
+		note_volume(r, &m->volume);
 	if (err != CSV_TIMEOUT)
 		return err;
 	csv_why_init(&c->why);

@@ -5,18 +5,8 @@
 
 #include "lib/base/version.h"
 #include "lib/text/json.h"
-#include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/cli/ask.h"
 #include "tools/csvadm/setup/corosync.h"
-
-struct answer {
-	json_t *node;
-	json_t *nodes;
-	json_t *volumes;
-	json_t *waits;
-	json_t *fences, *remounts; /* NULL: they are not asked for */
-	json_t *redirected;	   /* the set of other nodes that have no path of their own to some LUN */
-	const struct csv_msg_welcome *w;
-};
 
 static json_t *node_json(const struct csv_msg_node *n)
 {
@@ -111,33 +101,18 @@ static json_t *remount_json(const struct csv_msg_out *out)
 	return o;
 }
 
-static void on_answer(void *arg, const struct csv_msg *msg)
+static json_t *self_json(const struct csv_msg_node *n, const struct csv_msg_welcome *w)
 {
-	struct answer *a = arg;
-	json_t *node;
+	json_t *o = json_object();
 
-	if (msg->type == CSV_MSG_STATUS_VOLUME) {
-		json_array_append_new(a->volumes, volume_json(&msg->volume));
-	} else if (msg->type == CSV_MSG_STATUS_FENCE && a->fences) {
-		if (msg->out.fence.incarnation)
-			json_array_append_new(a->fences, fence_json(&msg->out));
-		if (*msg->out.wait.text)
-			json_array_append_new(a->remounts, remount_json(&msg->out));
-	} else if (msg->type == CSV_MSG_STATUS_NODE) {
-		json_array_append_new(a->nodes, node_json(&msg->node));
-		if (!msg->node.self)
-			return;
-		node = json_object();
-		csv_out_str(node, "name", *msg->node.name ? msg->node.name : a->w->node);
-		csv_out_u64(node, "id", msg->node.nodeid);
-		json_object_set_new(node, "quorate", json_boolean(msg->node.quorate));
-		csv_out_str(node, "engine", a->w->engine);
-		csv_out_str(node, "cluster", a->w->cluster);
-		csv_out_str(node, "state", msg->node.state);
-		csv_out_str(node, "version", csv_version_reported(msg->node.version));
-		json_decref(a->node);
-		a->node = node;
-	}
+	csv_out_str(o, "name", *n->name ? n->name : w->node);
+	csv_out_u64(o, "id", n->nodeid);
+	json_object_set_new(o, "quorate", json_boolean(n->quorate));
+	csv_out_str(o, "engine", w->engine);
+	csv_out_str(o, "cluster", w->cluster);
+	csv_out_str(o, "state", n->state);
+	csv_out_str(o, "version", csv_version_reported(n->version));
+	return o;
 }
 
 static void add_redirected(json_t *volumes, const struct csv_msg_path *path)
@@ -167,64 +142,55 @@ static json_t *wait_json(const struct csv_msg_wait *w)
 	return o;
 }
 
-static void on_other_node(void *arg, const struct csv_msg *msg)
+static json_t *volumes_json(const struct csv_answer *a)
 {
-	struct answer *a = arg;
+	json_t *volumes = json_array();
 
-	if (msg->type == CSV_MSG_REDIRECT_ITEM) {
-		add_redirected(a->volumes, &msg->path);
-		json_object_set_new(a->redirected, msg->path.node, json_true());
-	} else if (msg->type == CSV_MSG_WAIT_ITEM && a->waits) {
-		json_array_append_new(a->waits, wait_json(&msg->wait));
-	}
+	csv_answer_each(a, CSV_MSG_STATUS_VOLUME, m)
+		json_array_append_new(volumes, volume_json(&m->volume));
+	csv_answer_each(a, CSV_MSG_REDIRECT_ITEM, m)
+		add_redirected(volumes, &m->path);
+	return volumes;
 }
 
-/* Asks csvlockd `type` and gathers all it says; also whom it waits for, if a->waits is a list. */
-static enum csv_err gather(struct csv_call *c, enum csv_msg_type type, struct answer *a)
+static json_t *nodes_json(const struct csv_answer *a)
 {
-	struct csv_msg req = { .type = type, .status.fences = a->fences != NULL };
-	struct csv_msg_welcome w;
-	struct csv_client *cl;
-	enum csv_err err;
+	json_t *nodes = json_array();
 
-	err = csv_lockd(c, &cl, &w);
-	if (err)
-		return err;
-	a->w = &w;
-	a->node = json_null();
-	a->nodes = json_array();
-	a->volumes = json_array();
-	err = csv_client_call(cl, &req, c->timeout_ms, on_answer, a, &c->why);
-	/* A csvlockd of the first release refuses this. */
-	if (!err && (a->waits || json_array_size(a->volumes)))
-		csv_client_call(cl, &(struct csv_msg){ .type = CSV_MSG_WAIT_LIST }, c->timeout_ms, on_other_node, a,
-				NULL);
-	csv_client_close(cl);
-	a->w = NULL;
-	return err;
+	csv_answer_each(a, CSV_MSG_STATUS_NODE, m)
+		json_array_append_new(nodes, node_json(&m->node));
+	return nodes;
+}
+
+/* Whether a node has no path of its own to some LUN. */
+static bool is_redirected(const struct csv_answer *status, const char *self, const char *node)
+{
+	csv_answer_each(status, CSV_MSG_REDIRECT_ITEM, m)
+		if (!strcmp(m->path.node, node))
+			return true;
+	csv_answer_each(status, CSV_MSG_STATUS_VOLUME, m)
+		if (!strcmp(m->volume.state, "redirected") && !strcmp(self, node))
+			return true;
+	return false;
 }
 
 /* All nodes, without the columns that need a question to the LUN. */
-static json_t *cluster_json(struct csv_call *c, struct answer *status)
+static json_t *cluster_json(struct csv_call *c, const struct csv_answer *status, const char *self)
 {
-	struct csv_call quiet = *c;
-	struct answer a = { 0 };
-	json_t *node;
+	json_t *nodes, *node;
+	CSV_ANSWER(a);
 	size_t i;
 
-	if (csv_json_find(status->volumes, "state", "redirected"))
-		json_object_set_new(status->redirected, csv_json_text(status->node, "name"), json_true());
-	gather(&quiet, CSV_MSG_NODE_LIST, &a);
-	json_array_foreach(a.nodes, i, node)
+	csv_ask(c, &a, CSV_REQUEST(CSV_MSG_NODE_LIST), NULL);
+	nodes = nodes_json(&a);
+	json_array_foreach(nodes, i, node)
 	{
 		json_object_del(node, "slot");
 		json_object_del(node, "pr_registered");
 		json_object_set_new(node, "redirected",
-				    json_boolean(json_object_get(status->redirected, csv_json_text(node, "name"))));
+				    json_boolean(is_redirected(status, self, csv_json_text(node, "name"))));
 	}
-	json_decref(a.volumes);
-	json_decref(a.node);
-	return a.nodes ? a.nodes : json_array();
+	return nodes;
 }
 
 static json_t *quorum_json(void)
@@ -238,31 +204,41 @@ static json_t *quorum_json(void)
 			 csv_witness_states[v.witness]);
 }
 
+static json_t *add_list(json_t *result, const char *key)
+{
+	json_object_set_new(result, key, json_array());
+	return json_object_get(result, key);
+}
+
 /* A csvfs that does not answer is an error, but what the others said is shown all the same. */
 enum csv_err csv_cmd_status(struct csv_call *c)
 {
-	struct answer a = {
-		.waits = json_array(), .redirected = json_object(), .fences = json_array(), .remounts = json_array()
-	};
-	enum csv_err err = gather(c, CSV_MSG_STATUS, &a);
+	CSV_ANSWER(a);
+	enum csv_err err = csv_ask(c, &a, CSV_REQUEST(CSV_MSG_STATUS, .status.fences = 1), &c->why);
+	json_t *waits, *fences, *remounts;
 
-	if (!a.volumes) {
-		json_decref(a.waits);
-		json_decref(a.fences);
-		json_decref(a.remounts);
-		json_decref(a.redirected);
+	if (!a.client)
 		return err;
-	}
-	json_decref(a.nodes);
-	c->result = json_object();
-	json_object_set_new(c->result, "node", a.node);
-	json_object_set_new(c->result, "volumes", a.volumes);
-	json_object_set_new(c->result, "waiting_for", a.waits);
+	if (!err) /* A csvlockd of the first release refuses this. */
+		csv_ask(c, &a, CSV_REQUEST(CSV_MSG_WAIT_LIST), NULL);
+	c->result = json_pack("{snso}", "node", "volumes", volumes_json(&a));
+	csv_answer_each(&a, CSV_MSG_STATUS_NODE, m)
+		if (m->node.self)
+			json_object_set_new(c->result, "node", self_json(&m->node, &a.welcome));
+	waits = add_list(c->result, "waiting_for");
+	csv_answer_each(&a, CSV_MSG_WAIT_ITEM, m)
+		json_array_append_new(waits, wait_json(&m->wait));
 	json_object_set_new(c->result, "quorum", quorum_json());
-	json_object_set_new(c->result, "nodes", cluster_json(c, &a));
-	json_object_set_new(c->result, "last_fences", a.fences);
-	json_object_set_new(c->result, "remounts", a.remounts);
-	json_decref(a.redirected);
+	json_object_set_new(c->result, "nodes",
+			    cluster_json(c, &a, csv_json_text(json_object_get(c->result, "node"), "name")));
+	fences = add_list(c->result, "last_fences");
+	remounts = add_list(c->result, "remounts");
+	csv_answer_each(&a, CSV_MSG_STATUS_FENCE, m) {
+		if (m->out.fence.incarnation)
+			json_array_append_new(fences, fence_json(&m->out));
+		if (*m->out.wait.text)
+			json_array_append_new(remounts, remount_json(&m->out));
+	}
 	if (err == CSV_TIMEOUT)
 		csv_fail(&c->why, err, "see csvfs's log", "the csvfs process of a volume does not answer");
 	return err;
@@ -270,40 +246,30 @@ enum csv_err csv_cmd_status(struct csv_call *c)
 
 enum csv_err csv_cmd_volume_list(struct csv_call *c)
 {
-	struct answer a = { 0 };
-	enum csv_err err = gather(c, CSV_MSG_STATUS, &a);
+	CSV_ANSWER(a);
+	enum csv_err err = csv_ask(c, &a, CSV_REQUEST(CSV_MSG_STATUS), &c->why);
 
-	if (!a.volumes)
-		return err;
-	json_decref(a.nodes);
-	json_decref(a.node);
-	c->result = json_object();
-	json_object_set_new(c->result, "volumes", a.volumes);
+	if (!err && csv_answer_next(&a, CSV_MSG_STATUS_VOLUME, NULL))
+		csv_ask(c, &a, CSV_REQUEST(CSV_MSG_WAIT_LIST), NULL);
+	if (a.client)
+		c->result = json_pack("{so}", "volumes", volumes_json(&a));
 	return err;
 }
 
 enum csv_err csv_cmd_node_list(struct csv_call *c)
 {
-	struct answer a = { 0 };
-	enum csv_err err = gather(c, CSV_MSG_NODE_LIST, &a);
+	CSV_ANSWER(a);
+	enum csv_err err = csv_ask(c, &a, CSV_REQUEST(CSV_MSG_NODE_LIST), &c->why);
+	json_t *volumes;
 
-	if (!a.nodes)
-		return err;
-	json_decref(a.volumes);
-	json_decref(a.node);
-	c->result = json_object();
-	json_object_set_new(c->result, "nodes", a.nodes);
+	if (a.client)
+		c->result = json_pack("{so}", "nodes", nodes_json(&a));
 	if (err)
 		return err;
 	/* Whose key stands is the LUN's to say. Without an answer it is not known, and the list as good as before. */
-	a = (struct answer){ 0 };
-	gather(c, CSV_MSG_STATUS, &a);
-	csv_why_init(&c->why);
-	if (!a.volumes)
-		return CSV_OK;
-	csv_nodes_registered(json_object_get(c->result, "nodes"), a.volumes);
-	json_decref(a.nodes);
-	json_decref(a.node);
-	json_decref(a.volumes);
+	csv_ask(c, &a, CSV_REQUEST(CSV_MSG_STATUS), NULL);
+	volumes = volumes_json(&a);
+	csv_nodes_registered(json_object_get(c->result, "nodes"), volumes);
+	json_decref(volumes);
 	return CSV_OK;
 }

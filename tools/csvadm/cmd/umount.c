@@ -15,6 +15,7 @@
 #include "lib/base/files.h"
 #include "lib/client/farewell.h"
 #include "lib/host/mountfile.h"
+#include "tools/csvadm/cli/ask.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/volume/ending.h"
 #include "tools/csvadm/volume/mounts.h"
@@ -27,17 +28,6 @@ struct place {
 	bool found;
 	bool dead; /* its csvfs has died, and csvlockd wants to mount it again */
 };
-
-/* A volume's mount point from csvlockd, if the argument is not a directory that is a mount itself. */
-static void on_volume(void *arg, const struct csv_msg *msg)
-{
-	struct place *p = arg;
-
-	if (msg->type != CSV_MSG_STATUS_VOLUME || strncmp(msg->volume.name, p->asked, sizeof(msg->volume.name)))
-		return;
-	snprintf(p->dir, sizeof(p->dir), "%.255s", msg->volume.mount);
-	p->found = true;
-}
 
 /* A process that has ended keeps its entry in /proc until its parent reaps it, but loses its program. */
 static bool has_ended(pid_t pid)
@@ -74,8 +64,8 @@ static enum csv_err unmount(struct csv_call *c, const struct place *p)
 
 static enum csv_err locate(struct csv_call *c, struct place *p)
 {
-	struct csv_msg req = { .type = CSV_MSG_STATUS };
 	char *real = realpath(p->asked, NULL), lun[PATH_MAX];
+	CSV_ANSWER(a);
 
 	p->found = csv_mount_at(real ? real : p->asked, lun, sizeof(lun));
 	snprintf(p->dir, sizeof(p->dir), "%s", real ? real : p->asked);
@@ -83,7 +73,13 @@ static enum csv_err locate(struct csv_call *c, struct place *p)
 	free(real);
 	if (p->found || strchr(p->asked, '/'))
 		goto out;
-	csv_lockd_ask(c, &req, on_volume, p);
+	csv_ask(c, &a, CSV_REQUEST(CSV_MSG_STATUS), NULL);
+	csv_answer_each(&a, CSV_MSG_STATUS_VOLUME, m) {
+		if (strcmp(m->volume.name, p->asked) != 0)
+			continue;
+		snprintf(p->dir, sizeof(p->dir), "%s", m->volume.mount);
+		p->found = true;
+	}
 	csv_why_init(&c->why);
 	see_whether_dead(c, p);
 out:

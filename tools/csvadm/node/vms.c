@@ -14,6 +14,7 @@
 #include "lib/host/mountfile.h"
 #include "lib/text/json.h"
 #include "migrate/core/handoff.h"
+#include "tools/csvadm/cli/ask.h"
 #include "vm/running.h"
 
 #define RETRY_MS 100
@@ -44,23 +45,20 @@ static void on_mount(void *missing, const struct csv_mountfile *f)
 		json_object_set_new_nocheck(missing, f->volume, json_true());
 }
 
-static void on_volume(void *missing, const struct csv_msg *msg)
-{
-	if (msg->type == CSV_MSG_STATUS_VOLUME && strcmp(msg->volume.reason, "csvlockd does not run") != 0)
-		json_object_del(missing, msg->volume.name);
-}
-
 static enum csv_err wait_for_volumes(struct csv_call *c, struct csv_client *cl)
 {
 	json_t *missing = json_object();
 	enum csv_err err = CSV_OK;
 
 	for (int waited_ms = 0; !err; waited_ms += RETRY_MS) {
-		struct csv_msg req = { .type = CSV_MSG_STATUS };
+		CSV_ANSWER(a);
 
 		json_object_clear(missing);
 		csv_mountfile_each(c->run_dir, on_mount, missing);
-		err = csv_client_call(cl, &req, c->timeout_ms, on_volume, missing, &c->why);
+		err = csv_client_call(cl, CSV_REQUEST(CSV_MSG_STATUS), c->timeout_ms, csv_answer_add, &a, &c->why);
+		csv_answer_each(&a, CSV_MSG_STATUS_VOLUME, m)
+			if (strcmp(m->volume.reason, "csvlockd does not run") != 0)
+				json_object_del(missing, m->volume.name);
 		if (err || !json_object_size(missing))
 			break;
 		if (waited_ms >= c->timeout_ms)

@@ -14,6 +14,7 @@
 #include "csv/ioctl.h"
 #include "csv/relation.h"
 #include "lib/text/path.h"
+#include "tools/csvadm/cli/ask.h"
 
 #define DESCENDANTS_MAX 100 /* that are asked for children of their own */
 
@@ -46,20 +47,16 @@ void csv_children_relink(int child)
 	ioctl(child, CSV_IOC_CHAIN, &(uint32_t){ CSV_CHAIN_RELINK });
 }
 
-static void note_old_node(void *old, const struct csv_msg *msg)
-{
-	if (msg->type == CSV_MSG_STATUS_NODE && !strcmp(msg->node.state, "member") && !*msg->node.version)
-		*(bool *)old = true;
-}
-
 /* The releases that report no version are those that record no children. */
 static bool has_old_node(const struct csv_call *c)
 {
-	struct csv_call quiet = *c;
-	bool old = false;
+	CSV_ANSWER(a);
 
-	csv_lockd_ask(&quiet, &(struct csv_msg){ .type = CSV_MSG_NODE_LIST }, note_old_node, &old);
-	return old;
+	csv_ask(c, &a, CSV_REQUEST(CSV_MSG_NODE_LIST), NULL);
+	csv_answer_each(&a, CSV_MSG_STATUS_NODE, m)
+		if (!strcmp(m->node.state, "member") && !*m->node.version)
+			return true;
+	return false;
 }
 
 /* ---- the search ---- */

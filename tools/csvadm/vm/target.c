@@ -10,6 +10,7 @@
 
 #include "lib/text/json.h"
 #include "migrate/source/driver.h"
+#include "tools/csvadm/cli/ask.h"
 #include "vm/running.h"
 #include "tools/csvadm/cli/suggest.h"
 #include "tools/csvadm/vm/definition.h"
@@ -218,26 +219,21 @@ enum csv_err csv_vm_fail_elsewhere(struct csv_call *c, const struct csv_vm_targe
 enum csv_err csv_vm_check_volume(struct csv_call *c, const char *definition, struct csv_why *why)
 {
 	enum csv_err err = CSV_OK;
-	struct csv_call status;
-	json_t *volumes;
+	CSV_ANSWER(a);
 
-	csv_run(c, &status, CSV_WORDS("status"));
-	volumes = json_object_get(status.result, "volumes");
-	for (size_t i = 0; i < json_array_size(volumes); i++) {
-		const json_t *volume = json_array_get(volumes, i);
-		const char *name = csv_json_text(volume, "name"), *state = csv_json_text(volume, "state");
-		const char *dir = csv_json_text(volume, "mount");
+	csv_ask(c, &a, CSV_REQUEST(CSV_MSG_STATUS), NULL);
+	csv_answer_each(&a, CSV_MSG_STATUS_VOLUME, m) {
+		const char *name = m->volume.name, *state = m->volume.state, *dir = m->volume.mount;
 
 		if (!*dir || strncmp(definition, dir, strlen(dir)) != 0 || definition[strlen(dir)] != '/')
 			continue;
 		if (!strcmp(state, "paused"))
 			csv_warning(c, "volume %s is paused (%s), so this command waits until it continues or fails",
-				    name, csv_json_text(volume, "reason"));
+				    name, m->volume.reason);
 		else if (!strcmp(state, "fenced") || !strcmp(state, "failed"))
 			err = csv_fail(why, strcmp(state, "fenced") != 0 ? CSV_WITHDRAWN : CSV_FENCED,
 				       "run csvadm vm stop --force, and start the VM on another node",
 				       "the state of the VM's volume %s is \"%s\" on this node", name, state);
 	}
-	json_decref(status.result);
 	return err;
 }

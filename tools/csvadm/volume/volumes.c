@@ -13,6 +13,7 @@
 #include "lib/host/mount_table.h"
 #include "lib/host/mountfile.h"
 #include "lib/text/path.h"
+#include "tools/csvadm/cli/ask.h"
 #include "tools/csvadm/cli/suggest.h"
 
 #define LUN_BYTES_MIN (1 << 20) /* no smaller file holds a volume */
@@ -107,31 +108,30 @@ struct search {
 	bool several;  /* different volumes have the name */
 };
 
-static void on_volume(void *arg, const struct csv_msg *msg)
+static void note_volume(struct search *s, const struct csv_msg_volume *v)
 {
-	struct csv_msg_volume v = msg->volume;
-	struct search *s = arg;
-
-	if (msg->type != CSV_MSG_STATUS_VOLUME)
+	json_object_set_new(s->names, v->name, json_true());
+	json_object_set_new(s->luns, v->lun, json_true());
+	if (s->name ? strcmp(v->name, s->name) != 0
+		    : strcmp(v->mount, s->m->dir) != 0 && strcmp(v->lun, s->m->lun) != 0)
 		return;
-	v.name[sizeof(v.name) - 1] = v.mount[sizeof(v.mount) - 1] = v.lun[sizeof(v.lun) - 1] = 0;
-	v.state[sizeof(v.state) - 1] = v.reason[sizeof(v.reason) - 1] = 0;
-	json_object_set_new(s->names, v.name, json_true());
-	json_object_set_new(s->luns, v.lun, json_true());
-	if (s->name ? strcmp(v.name, s->name) != 0 : strcmp(v.mount, s->m->dir) != 0 && strcmp(v.lun, s->m->lun) != 0)
-		return;
-	s->several |= s->m->served && memcmp(s->m->status.uuid, v.uuid, sizeof(v.uuid)) != 0;
+	s->several |= s->m->served && memcmp(s->m->status.uuid, v->uuid, sizeof(v->uuid)) != 0;
 	s->m->served = true;
-	s->m->status = v;
+	s->m->status = *v;
 	if (s->name) {
-		snprintf(s->m->dir, sizeof(s->m->dir), "%s", v.mount);
-		snprintf(s->m->lun, sizeof(s->m->lun), "%s", v.lun);
+		snprintf(s->m->dir, sizeof(s->m->dir), "%s", v->mount);
+		snprintf(s->m->lun, sizeof(s->m->lun), "%s", v->lun);
 	}
 }
 
 static enum csv_err ask_lockd(struct csv_call *c, struct search *s)
 {
-	return csv_lockd_ask(c, &(struct csv_msg){ .type = CSV_MSG_STATUS }, on_volume, s);
+	CSV_ANSWER(a);
+	enum csv_err err = csv_ask(c, &a, CSV_REQUEST(CSV_MSG_STATUS), &c->why);
+
+	csv_answer_each(&a, CSV_MSG_STATUS_VOLUME, m)
+		note_volume(s, &m->volume);
+	return err;
 }
 
 static void note_cluster_lun(void *luns, const struct csv_mountfile *f)
@@ -210,31 +210,19 @@ enum csv_err csv_volume_find(struct csv_call *c, const char *word, struct csv_mo
 	return err;
 }
 
-struct namesakes {
-	const char *name, *dir;
-	char found[sizeof(((struct csv_msg_volume *)0)->mount)];
-	const uint8_t *uuid;
-};
-
-static void on_namesake(void *arg, const struct csv_msg *msg)
-{
-	const struct csv_msg_volume *v = &msg->volume;
-	struct namesakes *n = arg;
-
-	if (msg->type == CSV_MSG_STATUS_VOLUME && !strncmp(v->name, n->name, sizeof(v->name)) &&
-	    (n->uuid ? memcmp(v->uuid, n->uuid, sizeof(v->uuid)) : strncmp(v->mount, n->dir, sizeof(v->mount))))
-		snprintf(n->found, sizeof(n->found), "%.*s", (int)sizeof(n->found) - 1, v->mount);
-}
-
 void csv_volume_warn_of_namesake(struct csv_call *c, const char *name, const uint8_t *uuid, const char *dir)
 {
-	struct namesakes n = { .name = name, .dir = dir, .uuid = uuid };
-	struct csv_call quiet = *c;
+	const char *found = "";
+	CSV_ANSWER(a);
 
-	csv_lockd_ask(&quiet, &(struct csv_msg){ .type = CSV_MSG_STATUS }, on_namesake, &n);
-	if (*n.found)
-		csv_warning(c, "the volume on %s is also named %s; rename one of them with csvadm volume label",
-			    n.found, name);
+	csv_ask(c, &a, CSV_REQUEST(CSV_MSG_STATUS), NULL);
+	csv_answer_each(&a, CSV_MSG_STATUS_VOLUME, m)
+		if (!strcmp(m->volume.name, name) &&
+		    (uuid ? memcmp(m->volume.uuid, uuid, sizeof(m->volume.uuid)) : strcmp(m->volume.mount, dir)))
+			found = m->volume.mount;
+	if (*found)
+		csv_warning(c, "the volume on %s is also named %s; rename one of them with csvadm volume label", found,
+			    name);
 }
 
 /* A path that cannot be examined, as on a fenced volume, may be a directory too. */
