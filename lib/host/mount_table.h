@@ -9,6 +9,7 @@
 #define CSV_LIB_MOUNT_TABLE_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <sys/types.h>
 
 #define CSV_MOUNT_TYPE "fuse.csvfs"
@@ -34,5 +35,17 @@ struct csv_mount_table *csv_mount_table_read(pid_t pid);
  */
 const struct csv_mount_entry *csv_mount_table_next(struct csv_mount_table *table);
 void csv_mount_table_free(struct csv_mount_table *table);
+
+static inline void csv_mount_table_drop(struct csv_mount_table **table)
+{
+	csv_mount_table_free(*table);
+	*table = NULL;
+}
+
+/* Declares `m` and walks the mounts that a process sees.  The table is freed however the loop is left. */
+#define csv_mount_each(m, pid) \
+	for (struct csv_mount_table *m##_table __attribute__((cleanup(csv_mount_table_drop))) = csv_mount_table_read(pid); \
+	     m##_table; csv_mount_table_drop(&m##_table)) \
+		for (const struct csv_mount_entry *m; (m = csv_mount_table_next(m##_table));)
 
 #endif

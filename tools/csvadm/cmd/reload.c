@@ -53,14 +53,11 @@ static void add_mount(struct node *n, const char *dir)
 
 static enum csv_err find_mounts(struct csv_call *c, struct node *n)
 {
-	struct csv_mount_table *table = c->argc > 1 ? NULL : csv_mount_table_read(0);
-	const struct csv_mount_entry *e;
 	struct csv_mounted m;
 
-	while ((e = csv_mount_table_next(table)))
-		if (e->csvfs)
+	csv_mount_each(e, 0)
+		if (e->csvfs && c->argc == 1)
 			add_mount(n, e->dir);
-	csv_mount_table_free(table);
 	for (int i = 1; i < c->argc; i++) {
 		enum csv_err err = csv_volume_find(c, c->argv[i], &m);
 

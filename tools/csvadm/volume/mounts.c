@@ -29,14 +29,11 @@ static void on_mount(void *arg, const struct csv_mountfile *f)
 /* The kernel knows each mount of csvfs, also those that nobody remembers; the last one at a place is on top. */
 bool csv_mount_at(const char *dir, char *lun, size_t size)
 {
-	struct csv_mount_table *table = csv_mount_table_read(0);
-	const struct csv_mount_entry *m;
 	bool found = false;
 
-	while ((m = csv_mount_table_next(table)))
+	csv_mount_each(m, 0)
 		if (m->csvfs && !strcmp(m->dir, dir))
 			found = (size_t)snprintf(lun, size, "%s", m->source) < size;
-	csv_mount_table_free(table);
 	return found;
 }
 
@@ -63,15 +60,12 @@ void csv_mount_device(const char *dir, char device[CSV_MOUNT_DEVICE_SIZE])
 
 bool csv_mount_seen_by(pid_t pid, const char *device)
 {
-	struct csv_mount_table *table = csv_mount_table_read(pid);
-	const struct csv_mount_entry *m;
 	char number[CSV_MOUNT_DEVICE_SIZE];
-	bool seen = false;
 
-	while (!seen && (m = csv_mount_table_next(table))) {
+	csv_mount_each(m, pid) {
 		snprintf(number, sizeof(number), "%u:%u", major(m->device), minor(m->device));
-		seen = m->csvfs && !strcmp(number, device);
+		if (m->csvfs && !strcmp(number, device))
+			return true;
 	}
-	csv_mount_table_free(table);
-	return seen;
+	return false;
 }

@@ -48,10 +48,8 @@ enum csv_err csv_lun_read_super(const char *lun, struct csv_super *sb, struct cs
 static int mount_above(const char *path, struct csv_mounted *m)
 {
 	char real[PATH_MAX];
-	const struct csv_mount_entry *entry;
 	size_t longest = 0;
 	bool ours = false;
-	struct csv_mount_table *table;
 
 	/* A fenced or dead mount answers no lookup, but an absolute path still says where it is. */
 	if (!realpath(path, real)) {
@@ -59,15 +57,13 @@ static int mount_above(const char *path, struct csv_mounted *m)
 			return errno;
 		snprintf(real, sizeof(real), "%s", path);
 	}
-	table = csv_mount_table_read(0);
-	while ((entry = csv_mount_table_next(table))) {
+	csv_mount_each(entry, 0) {
 		if (!csv_path_is_below(real, entry->dir) || strlen(entry->dir) < longest)
 			continue;
 		longest = strlen(entry->dir);
 		ours = entry->csvfs;
 		take_mount(m, entry);
 	}
-	csv_mount_table_free(table);
 	return !ours ? EINVAL : longest >= sizeof(m->dir) ? ENAMETOOLONG : 0;
 }
 
@@ -145,12 +141,10 @@ static void note_cluster_lun(void *luns, const struct csv_mountfile *f)
  */
 static unsigned search_mount_table(struct search *s, bool urls)
 {
-	struct csv_mount_table *table = csv_mount_table_read(0);
-	const struct csv_mount_entry *entry;
 	struct csv_super sb;
 	unsigned found = 0;
 
-	while ((entry = csv_mount_table_next(table))) {
+	csv_mount_each(entry, 0) {
 		if (!entry->csvfs || !strcmp(entry->source, s->m->lun))
 			continue;
 		if (urls ? !strstr(entry->source, "://") || json_object_get(s->luns, entry->source)
@@ -162,7 +156,6 @@ static unsigned search_mount_table(struct search *s, bool urls)
 		if (!strcmp(sb.name, s->name) && !found++)
 			take_mount(s->m, entry);
 	}
-	csv_mount_table_free(table);
 	return found;
 }
 
