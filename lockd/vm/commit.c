@@ -145,7 +145,7 @@ static void send_to_peer(struct csv_daemon *d, const struct csv_handoff *h, enum
 
 static bool is_implicit(const struct csv_handoff *h)
 {
-	return !strcmp(h->plan.uri, CSV_HO_IMPLICIT);
+	return csv_ho_route(h->plan.uri) == CSV_HO_ROUTE_IMPLICIT;
 }
 
 /* A QEMU that has finished may be closing its files. */
@@ -190,7 +190,7 @@ static void request_commit(struct csv_daemon *d, const struct csv_handoff *h, st
 		csv_timing_begin(m->id);
 	if (!m->until_ns)
 		m->until_ns = t->until_ns;
-	if (!m->until_ns && csv_ho_is_fetched(&h->plan))
+	if (!m->until_ns && csv_ho_is_fetched(h->plan.uri))
 		m->until_ns = csv_mono_ns() + FETCHED_LIMIT_NS;
 	t->sent = m->req;
 	csv_driver_handoff(d, m);
@@ -210,12 +210,12 @@ static bool is_due(struct csv_daemon *d, const struct csv_handoff *h, const stru
 	if (h->state != CSV_HO_PREPARED || csv_machine_writes_on(d->machine, p, p->src.nodeid))
 		return false;
 	/* libvirt's destination opens the images for writing only after the commit. */
-	if (t->wanted || !strcmp(p->uri, CSV_HO_FETCHED))
+	if (t->wanted || csv_ho_route(p->uri) == CSV_HO_ROUTE_FETCHED)
 		return true;
 	if (csv_ho_is_monitored(p->uri))
 		return !csv_files_qemu(d, p);
 	/* Without locks, a suspended guest's QEMU is finished when it ends.  An older destination never asks. */
-	if (!strcmp(p->uri, CSV_HO_FETCHED_LOCKLESS))
+	if (csv_ho_route(p->uri) == CSV_HO_ROUTE_FETCHED_LOCKLESS)
 		return is_stopped(d, p->vm) && (!t->report || !csv_files_opener_lives(d, p));
 	/* The destination's QEMU locks the images when it has loaded the guest.  Until then the source can resume. */
 	return (p->launch || is_implicit(h) || (t->report && t->report->whole)) &&
@@ -238,7 +238,7 @@ static bool refuse_foreign_files(struct csv_daemon *d, const struct csv_handoff 
 static void follow_as_source(struct csv_daemon *d, const struct csv_handoff *h, struct tracked *t)
 {
 	bool monitored = csv_ho_is_monitored(h->plan.uri), due;
-	bool unattended = monitored || is_implicit(h) || csv_ho_is_fetched(&h->plan);
+	bool unattended = csv_ho_route(h->plan.uri) != CSV_HO_ROUTE_PREPARED;
 	char why[CSV_HO_WHY_MAX];
 	struct csv_ho_msg *m;
 
@@ -302,7 +302,7 @@ static void on_wanted(struct csv_daemon *d, const struct csv_handoff *h)
 		csv_monitored_ask(d, h, csv_files_qemu(d, &h->plan), &t->settler);
 	/* The destination's swtpm waits.  QEMU sends the TPM's state before it inactivates its images. */
 	t->wanted |= h->plan.launch;
-	if (!(is_implicit(h) || csv_ho_is_fetched(&h->plan)) || !is_ready(d, h, t))
+	if (!(is_implicit(h) || csv_ho_is_fetched(h->plan.uri)) || !is_ready(d, h, t))
 		return;
 	if (!csv_machine_writes_on(d->machine, &h->plan, h->plan.src.nodeid))
 		t->wanted = true;
@@ -368,7 +368,7 @@ static void follow_as_destination(struct csv_daemon *d, const struct csv_handoff
 	if (t->incoming_ended && is_uncommitted(h))
 		request_once(d, t, CSV_HO_REQ_ABORT, ended);
 	/* The source's QEMU reopens its images when the destination fails to load the guest, and waits for them. */
-	else if (t->incoming_ended && h->state == CSV_HO_ACTIVE && csv_ho_is_fetched(&h->plan))
+	else if (t->incoming_ended && h->state == CSV_HO_ACTIVE && csv_ho_is_fetched(h->plan.uri))
 		request_once(d, t, CSV_HO_REQ_TAKEBACK, ended);
 	else if (is_uncommitted(h) && h->plan.whole && (cause != CSV_COMMIT_STEP || !t->report))
 		send_report(d, h, t, cause == CSV_COMMIT_BEAT);

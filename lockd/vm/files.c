@@ -128,7 +128,7 @@ static void visit_handle(void *arg, uint64_t peer, const struct csv_msg_handle *
 	const struct csv_peer *fs;
 	struct csv_ho_file f;
 
-	if (strcmp(h->vm, s->vm) || (!strcmp(s->plan->uri, CSV_HO_IMPLICIT) && h->pid != s->pid))
+	if (strcmp(h->vm, s->vm) || (csv_ho_route(s->plan->uri) == CSV_HO_ROUTE_IMPLICIT && h->pid != s->pid))
 		return;
 	fs = identify(s, peer, h, &f);
 	if (!fs)

@@ -65,10 +65,7 @@ static void send_item(struct csv_peer *p, uint64_t seq, const struct csv_handoff
 	memcpy(ho->vm, h->plan.vm, sizeof(ho->vm));
 	memcpy(ho->src_node, h->plan.src.node, sizeof(ho->src_node));
 	memcpy(ho->dst_node, h->plan.dst.node, sizeof(ho->dst_node));
-	if (!strcmp(h->plan.uri, CSV_HO_IMPLICIT_MONITORED))
-		memcpy(ho->uri, CSV_HO_IMPLICIT, sizeof(CSV_HO_IMPLICIT));
-	else if (!csv_ho_is_fetched(&h->plan) && !csv_ho_is_monitored(h->plan.uri))
-		memcpy(ho->uri, h->plan.uri, sizeof(ho->uri));
+	snprintf(ho->uri, sizeof(ho->uri), "%s", csv_ho_routes[csv_ho_route(h->plan.uri)].shown ?: h->plan.uri);
 	ho->launch = csv_commit_item_bits(p->daemon, h);
 	memcpy(ho->why, h->why, sizeof(ho->why));
 	ho->state = h->state;

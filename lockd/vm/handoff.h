@@ -41,12 +41,6 @@ void csv_wanted_close(void); /* the cluster is lost: nobody will be answered */
 
 /* ---- commit.c: when a handoff is committed ---- */
 /*
- * In place of the uri in the plan of a handoff that `csv-handoff fetch` has asked for.  The record thereby says that the
- * source's csvlockd owes the commit.  Clients are not shown these values.
- */
-#define CSV_HO_FETCHED "fetched"
-#define CSV_HO_FETCHED_LOCKLESS "fetched-lockless" /* QEMU holds no write lock whose release could be seen */
-/*
  * Values of req in a WANT between the two nodes of a handoff; a csvlockd that does not know them ignores them.
  * REPORT: the destination's open files (files.c).  END: the source still has the VM, so the incoming one may be ended.
  * GUEST: a question or an answer of guest.c.
@@ -54,11 +48,6 @@ void csv_wanted_close(void); /* the cluster is lost: nobody will be answered */
 #define CSV_HO_WANT_GUEST CSV_HO_REQ_TAKEBACK
 #define CSV_HO_WANT_REPORT CSV_HO_REQ_FINISH
 #define CSV_HO_WANT_END CSV_HO_REQ_ABORT
-
-static inline bool csv_ho_is_fetched(const struct csv_ho_plan *p)
-{
-	return !strcmp(p->uri, CSV_HO_FETCHED) || !strcmp(p->uri, CSV_HO_FETCHED_LOCKLESS);
-}
 
 /* After each step of the machine, after each change of a handle, and each CSV_WATCHDOG_BEAT_MS. */
 enum csv_commit_cause { CSV_COMMIT_STEP, CSV_COMMIT_HANDLE, CSV_COMMIT_BEAT };

@@ -77,6 +77,12 @@ static void look_at_handle(void *arg, uint64_t peer, const struct csv_msg_handle
 		o->pid = h->pid;
 }
 
+static void set_route(char uri[CSV_HO_URI_MAX], enum csv_ho_route route)
+{
+	CSV_ASSERT(route != CSV_HO_ROUTE_PREPARED && route < CSV_HO_ROUTES);
+	snprintf(uri, CSV_HO_URI_MAX, "%s", csv_ho_routes[route].word);
+}
+
 /*
  * That the guest stands still is then said by its own QEMU, which gives its locks up before it lets the other one run.
  * One that has none says so on its monitor.  Without either, its disks are not prepared.
@@ -91,11 +97,11 @@ static enum csv_err plan_by_disk(struct csv_daemon *d, const struct csv_ho_msg *
 	if (!o.pid || getrandom(plan->id, CSV_HO_ID, 0) != CSV_HO_ID)
 		return CSV_NOENT;
 	want->pid = o.pid;
-	memcpy(want->uri, CSV_HO_IMPLICIT, sizeof(CSV_HO_IMPLICIT));
+	set_route(want->uri, CSV_HO_ROUTE_IMPLICIT);
 	err = csv_handoff_plan(d, want, &no_files, plan, why);
 	if (err || csv_machine_writes_on(d->machine, plan, plan->src.nodeid))
 		return err;
-	memcpy(plan->uri, CSV_HO_IMPLICIT_MONITORED, sizeof(CSV_HO_IMPLICIT_MONITORED));
+	set_route(plan->uri, CSV_HO_ROUTE_IMPLICIT_MONITORED);
 	return csv_monitored_is_possible(d, plan) ? CSV_OK : CSV_NOTSUP;
 }
 
@@ -115,10 +121,9 @@ static enum csv_err plan_by_name(struct csv_daemon *d, const struct csv_ho_msg *
 	err = csv_handoff_plan(d, want, &no_files, plan, why);
 	if (err)
 		return err;
-	snprintf(plan->uri, sizeof(plan->uri), "%s",
-		 csv_machine_writes_on(d->machine, plan, plan->src.nodeid) ? CSV_HO_FETCHED
-		 : csv_monitored_is_possible(d, plan)			   ? CSV_HO_FETCHED_MONITORED
-									   : CSV_HO_FETCHED_LOCKLESS);
+	set_route(plan->uri, csv_machine_writes_on(d->machine, plan, plan->src.nodeid) ? CSV_HO_ROUTE_FETCHED
+			     : csv_monitored_is_possible(d, plan)		       ? CSV_HO_ROUTE_FETCHED_MONITORED
+										       : CSV_HO_ROUTE_FETCHED_LOCKLESS);
 	return CSV_OK;
 }
 

@@ -10,6 +10,7 @@
 
 #include "csv/err.h"
 #include "csv/limits.h"
+#include "migrate/core/route.h"
 
 #define CSV_HO_ID 16u
 #define CSV_HO_FILES_MAX 64u /* images of one VM */
@@ -18,23 +19,6 @@
 #define CSV_HO_URI_MAX 128u
 #define CSV_HO_WHY_MAX 200u
 #define CSV_HO_VOLUME_MAX 64u /* name of a volume, with its end */
-
-/*
- * In place of a plan's uri: nobody asked for this handoff.  QEMU on the destination has opened the disks to wait for a
- * migration, and locks them when the guest comes (docs/internals/HANDOFF.md, Without a hook).
- */
-#define CSV_HO_IMPLICIT "implicit"
-/*
- * The same, and a handoff that `csv-handoff fetch` has asked for, if the source's QEMU takes no locks.  Its monitor then
- * tells whether the guest has left (docs/internals/HANDOFF.md, Without locks).
- */
-#define CSV_HO_IMPLICIT_MONITORED "implicit-monitored"
-#define CSV_HO_FETCHED_MONITORED "fetched-monitored"
-
-static inline bool csv_ho_is_monitored(const char *uri)
-{
-	return !strcmp(uri, CSV_HO_IMPLICIT_MONITORED) || !strcmp(uri, CSV_HO_FETCHED_MONITORED);
-}
 
 /* One life of one mount: (slot, incarnation) of the volume, and where it lives. */
 struct csv_ho_life {
@@ -75,7 +59,7 @@ struct csv_ho_plan {
 	uint64_t definition_size;
 	uint8_t definition_sha256[32];
 	bool launch;              /* the destination starts the incoming VM */
-	char uri[CSV_HO_URI_MAX]; /* where it listens: wish at prepare, truth once prepared */
+	char uri[CSV_HO_URI_MAX]; /* where it listens: wish at prepare, truth once prepared; or a word of route.h */
 	unsigned nparts;
 	struct csv_ho_volume part[CSV_HO_PARTS_MAX];
 	unsigned nfiles;
