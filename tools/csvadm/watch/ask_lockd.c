@@ -3,31 +3,16 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "tools/csvadm/cli/ask.h"
 #include "tools/csvadm/watch/sample.h"
 
-static void on_status(void *arg, const struct csv_msg *msg)
+static void count_node(struct csv_sample *s, const struct csv_msg_node *node)
 {
-	struct csv_sample *s = arg;
-
-	if (msg->type == CSV_MSG_STATUS_VOLUME) {
-		csv_sample_add(s, &msg->volume);
-	} else if (msg->type == CSV_MSG_STATUS_NODE && msg->node.self) {
-		s->quorate = msg->node.quorate;
-		memcpy(s->version, msg->node.version, sizeof(s->version));
-	}
-}
-
-static void on_node(void *arg, const struct csv_msg *msg)
-{
-	struct csv_sample *s = arg;
-
-	if (msg->type != CSV_MSG_STATUS_NODE)
-		return;
-	s->drained += !!(msg->node.flags & CSV_NODE_DRAINED);
-	s->is_drained |= msg->node.self && msg->node.flags & CSV_NODE_DRAINED;
-	if (!strncmp(msg->node.state, "member", sizeof(msg->node.state)))
+	s->drained += !!(node->flags & CSV_NODE_DRAINED);
+	s->is_drained |= node->self && node->flags & CSV_NODE_DRAINED;
+	if (!strncmp(node->state, "member", sizeof(node->state)))
 		s->members++;
-	else if (!strncmp(msg->node.state, "recovering", sizeof(msg->node.state)))
+	else if (!strncmp(node->state, "recovering", sizeof(node->state)))
 		s->recovering++;
 	else
 		s->out++;
@@ -42,19 +27,16 @@ static bool has_disk(const struct csv_sample_volume *v, const struct csv_stats_d
 }
 
 /* For a csvfs without statistics, csvlockd's registry still tells which VMs and disks there are. */
-static void on_handle(void *arg, const struct csv_msg *msg)
+static void add_handle(struct csv_sample *s, const struct csv_msg_handle *handle)
 {
-	struct csv_stats_disk disk = { .ino = msg->handle.ino, .open = 1 };
-	struct csv_sample *s = arg;
+	struct csv_stats_disk disk = { .ino = handle->ino, .open = 1 };
 
-	if (msg->type != CSV_MSG_HANDLE)
-		return;
-	memcpy(disk.vm, msg->handle.vm, sizeof(disk.vm));
-	memcpy(disk.path, msg->handle.path, sizeof(disk.path));
+	memcpy(disk.vm, handle->vm, sizeof(disk.vm));
+	memcpy(disk.path, handle->path, sizeof(disk.path));
 	for (size_t i = 0; i < s->nvolumes; i++) {
 		struct csv_sample_volume *v = &s->volumes[i];
 
-		if (!v->detailed && !strncmp(v->stats.status.name, msg->handle.volume, sizeof(msg->handle.volume)) &&
+		if (!v->detailed && !strncmp(v->stats.status.name, handle->volume, sizeof(handle->volume)) &&
 		    !has_disk(v, &disk))
 			csv_sample_add_disk(v, &disk);
 	}
@@ -68,46 +50,48 @@ static bool lacks_details(const struct csv_sample *s)
 	return false;
 }
 
-struct asking {
-	struct csv_client *client;
-	uint64_t until_ns;   /* for all requests together */
-	struct csv_msg last; /* the record that ended the latest answer */
-};
-
-static bool ask(struct asking *a, enum csv_msg_type type, void (*fn)(void *arg, const struct csv_msg *msg), void *arg)
+/* All requests share one deadline. Each replaces the records of the one before. */
+static bool ask(struct csv_answer *a, struct csv_msg *request, uint64_t until_ns)
 {
 	uint64_t now = csv_mono_ns();
-	struct csv_why why;
 
-	csv_why_init(&why);
-	a->last = (struct csv_msg){ .type = type };
-	return now < a->until_ns &&
-	       !csv_client_call(a->client, &a->last, (int)((a->until_ns - now) / 1000000), fn, arg, &why);
+	a->count = 0;
+	return now < until_ns &&
+	       !csv_client_call(a->client, request, (int)((until_ns - now) / 1000000), csv_answer_add, a, NULL);
 }
 
 enum csv_err csv_sample_ask_lockd(struct csv_sample *s, const char *run_dir, int timeout_ms)
 {
-	struct asking a = { .until_ns = csv_mono_ns() + (uint64_t)timeout_ms * 1000000 };
-	struct csv_msg_welcome welcome;
-	struct csv_why why;
-	enum csv_err err;
+	uint64_t until_ns = csv_mono_ns() + (uint64_t)timeout_ms * 1000000;
+	struct csv_msg counters = { .type = CSV_MSG_COUNTERS };
+	CSV_ANSWER(a);
+	enum csv_err err = csv_client_admin(run_dir, timeout_ms, &a.client, &a.welcome, NULL);
 
-	csv_why_init(&why);
-	err = csv_client_admin(run_dir, timeout_ms, &a.client, &welcome, &why);
 	if (err)
 		return err == CSV_ACCESS || err == CSV_PERM ? err : CSV_OK;
 	s->lockd_up = true;
-	s->quorate = welcome.quorate;
-	snprintf(s->node, sizeof(s->node), "%s", welcome.node);
-	snprintf(s->cluster, sizeof(s->cluster), "%s", welcome.cluster);
+	s->quorate = a.welcome.quorate;
+	snprintf(s->node, sizeof(s->node), "%s", a.welcome.node);
+	snprintf(s->cluster, sizeof(s->cluster), "%s", a.welcome.cluster);
 	/* csvlockd answers the first two at once. An older one refuses COUNTERS. */
-	s->has_counters = ask(&a, CSV_MSG_COUNTERS, NULL, NULL) && a.last.type == CSV_MSG_COUNTERS;
+	s->has_counters = ask(&a, &counters, until_ns) && counters.type == CSV_MSG_COUNTERS;
 	if (s->has_counters)
-		memcpy(&s->counters, a.last.raw, sizeof(s->counters));
-	s->has_nodes = ask(&a, CSV_MSG_NODE_LIST, on_node, s);
-	ask(&a, CSV_MSG_STATUS, on_status, s);
+		memcpy(&s->counters, counters.raw, sizeof(s->counters));
+	s->has_nodes = ask(&a, CSV_REQUEST(CSV_MSG_NODE_LIST), until_ns);
+	csv_answer_each(&a, CSV_MSG_STATUS_NODE, m)
+		count_node(s, &m->node);
+	ask(&a, CSV_REQUEST(CSV_MSG_STATUS), until_ns);
+	csv_answer_each(&a, CSV_MSG_STATUS_VOLUME, m)
+		csv_sample_add(s, &m->volume);
+	csv_answer_each(&a, CSV_MSG_STATUS_NODE, m) {
+		if (!m->node.self)
+			continue;
+		s->quorate = m->node.quorate;
+		memcpy(s->version, m->node.version, sizeof(s->version));
+	}
 	if (lacks_details(s))
-		ask(&a, CSV_MSG_HANDLE_LIST, on_handle, s);
-	csv_client_close(a.client);
+		ask(&a, CSV_REQUEST(CSV_MSG_HANDLE_LIST), until_ns);
+	csv_answer_each(&a, CSV_MSG_HANDLE, m)
+		add_handle(s, &m->handle);
 	return CSV_OK;
 }
