@@ -93,11 +93,9 @@ static void on_wait(void *arg, const struct csv_msg *msg)
 /* The kernel also knows the volumes with lock=local. Of several mounts of one volume, the first counts. */
 static void add_volumes(struct reader *r)
 {
-	struct csv_mount_table *table = csv_mount_table_read(0);
 	json_t *seen = json_object();
-	const struct csv_mount_entry *m;
 
-	while ((m = csv_mount_table_next(table))) {
+	csv_mount_each(m, 0) {
 		const json_t *known = json_object_get(r->mounts, m->dir);
 		const char *name = known ? csv_json_text(known, "name") : m->dir;
 		const char *state = known ? csv_json_text(known, "state") : "online";
@@ -114,7 +112,6 @@ static void add_volumes(struct reader *r)
 						json_object_get(known, "uuid")));
 	}
 	csv_copies_find(r->inv);
-	csv_mount_table_free(table);
 	json_decref(seen);
 }
 

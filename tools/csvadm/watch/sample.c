@@ -99,14 +99,10 @@ static void on_mountfile(void *arg, const struct csv_mountfile *f)
 
 static void add_silent_mounts(struct csv_sample *s, const char *run_dir)
 {
-	struct csv_mount_table *mounts = csv_mount_table_read(0);
-	const struct csv_mount_entry *m;
-
 	csv_mountfile_each(run_dir, on_mountfile, s); /* these have the volume's name, but only root can read them */
-	while ((m = csv_mount_table_next(mounts)))
+	csv_mount_each(m, 0)
 		if (m->csvfs)
 			add_silent(s, "", m->dir, m->source, false);
-	csv_mount_table_free(mounts);
 }
 
 /* ---- the sample ---- */
