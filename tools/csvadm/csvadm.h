@@ -3,7 +3,6 @@
 #ifndef CSV_TOOLS_CSVADM_H
 #define CSV_TOOLS_CSVADM_H
 
-#include <getopt.h>
 #include <jansson.h>
 #include <signal.h>
 #include <stdbool.h>
@@ -148,8 +147,6 @@ enum csv_err csv_number_option(struct csv_call *c, const char *name, uint64_t mi
 #define csv_given_each(c, g) for (const struct csv_given *g = (c)->given; g->option; g++)
 enum csv_err csv_given_number(struct csv_call *c, const struct csv_given *g, uint64_t min, uint64_t max,
 			      uint64_t *value);
-/* Returns the key of the next option, or -1. The operands begin at c->argv[optind]. */
-int csv_next_option(struct csv_call *c);
 /* USAGE unless csv_name_ok(). `kind` is "VM", "node" or the like. */
 enum csv_err csv_check_name(struct csv_call *c, const char *kind, const char *name, size_t max);
 /* The same for a VM that exists. libvirt allows more in a name than vm create does, such as spaces. */

@@ -13,12 +13,6 @@
 #include "tools/csvadm/output/progress.h"
 #include "tools/csvadm/output/text.h"
 
-int csv_next_option(struct csv_call *c)
-{
-	optind = 1;
-	return c->given->option ? c->given++->option->key : -1;
-}
-
 static const struct csv_option *find_option(const struct csv_call *c, const char *name, bool takes_value)
 {
 	const struct csv_option *o = c->command->options;

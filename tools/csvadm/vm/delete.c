@@ -266,12 +266,10 @@ enum csv_err csv_cmd_vm_delete(struct csv_call *c)
 {
 	enum csv_err err = csv_vm_need_root(c);
 	struct csv_vm_target vm;
-	bool yes = false;
+	bool yes = csv_flag(c, "--yes");
 
-	while (csv_next_option(c) >= 0)
-		yes = true;
 	if (!err)
-		err = csv_vm_target(c, c->argv[optind], &vm);
+		err = csv_vm_target(c, c->argv[1], &vm);
 	if (!err)
 		err = csv_vm_locate(c, &vm);
 	if (err)
