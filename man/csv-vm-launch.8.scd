@@ -30,7 +30,7 @@ of a definition are the right ones, and *--accept-disk* does the same for one fi
 disk is unchanged. It does not declare an outdated file current.
 
 *--record-domains* records on the files of this node's libvirt domains that they use them, so that *csvadm vm delete*
-keeps those files on every node. A domain's start does that too, and so does an upgrade of the package. The command skips
+keeps those files on every node. csvadm and an upgrade of the package run it when that is needed. The command skips
 the volumes whose mount points are given, and prints the files as JSON.
 
 @include docs/INTEGRATION.md The hooks

@@ -20,6 +20,7 @@
 #include "lib/vm/vmfile.h"
 
 #define LIBVIRT_RUN_DIR "/run/libvirt/qemu"
+#define LIBVIRT_DEFINITIONS "/etc/libvirt/qemu"
 #define LINE_SIZE 32
 
 /* ---- processes ---- */
@@ -107,6 +108,16 @@ static bool has_suffix(const char *file, const char *suffix, char name[NAME_MAX 
 
 	snprintf(name, NAME_MAX + 1, "%.*s", dot ? (int)(dot - file) : 0, file);
 	return dot && !strcmp(dot + 1, suffix);
+}
+
+bool csv_domains_defined(void)
+{
+	char name[NAME_MAX + 1];
+
+	csv_dir_each(e, LIBVIRT_DEFINITIONS)
+		if (has_suffix(e.name, "xml", name))
+			return true;
+	return false;
 }
 
 void csv_running_each(const char *run_dir, void (*fn)(void *arg, const char *vm, const char *manager), void *arg)

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
- * The one place that finds the VMs of this node.  It reads only /run and /proc, so a volume that hangs blocks nobody.
+ * The one place that finds the VMs of this node.  It reads only /run, /etc and /proc, so a volume that hangs blocks nobody.
  * run_dir NULL: CSV_RUN_DIR or /run/csvfs.
  */
 #ifndef CSV_VM_RUNNING_H
@@ -20,6 +20,8 @@ bool csv_vm_is_launched(const char *run_dir, const char *vm);
 pid_t csv_vm_qemu_pid(const char *run_dir, const char *vm);
 /* The QEMU of a libvirt domain, or 0. */
 pid_t csv_domain_qemu_pid(const char *domain);
+/* Whether libvirt has the definition of any domain on this node.  libvirt need not run. */
+bool csv_domains_defined(void);
 /* Calls fn for each VM that vm-launch or libvirt runs here, also for one that waits for a migration. */
 void csv_running_each(const char *run_dir, void (*fn)(void *arg, const char *vm, const char *manager), void *arg);
 /*

@@ -89,6 +89,7 @@ enum csv_role { CSV_ROLE_FS = 1, CSV_ROLE_ADMIN = 2, CSV_ROLE_OUT = 3 };
 	X(69, NODE_FACTS, "A -> L: node.nodeid: what would a VM find there?") \
 	X(70, FACT, "L -> A: text: a line \"key value\" of it") \
 	X(71, STATUS_FENCE, "F -> L -> A: out.*, before its STATUS_VOLUME; only if status.fences asks for it") \
+	X(72, NODE_QUERY, "A -> L: node.nodeid is to answer the topic in node.name; the FACT records are pieces of one text") \
 	X(79, COUNTERS, "A -> L / L -> A, with `last`: raw is a struct csv_stats_node (lib/client/stats.h)") \
 	/* handoff: a bundle is told by one HO_FILE a file, then the record that counts them */ \
 	X(80, HO_REQUEST, "A -> L: ho.verb (prepare, commit, ...); answered by HO_ITEM when it is decided") \

@@ -8,6 +8,7 @@
 #include "lockd/daemon/daemon.h"
 #include "lockd/daemon/paths.h"
 #include "lockd/vm/facts.h"
+#include "lockd/vm/query.h"
 #include "lockd/vm/handoff.h"
 #include "lockd/vm/timing.h"
 #include "lockd/vm/versions.h"
@@ -261,7 +262,7 @@ void csv_admin_request(struct csv_peer *p, const struct csv_msg *msg)
 
 	if (!p->daemon->machine &&
 	    (msg->type == CSV_MSG_NODE_LIST || msg->type == CSV_MSG_LOCK_LIST || msg->type == CSV_MSG_BRL_LIST ||
-	     msg->type == CSV_MSG_NODE_FENCE || msg->type == CSV_MSG_NODE_FACTS)) {
+	     msg->type == CSV_MSG_NODE_FENCE || msg->type == CSV_MSG_NODE_FACTS || msg->type == CSV_MSG_NODE_QUERY)) {
 		csv_peer_error(p, msg->seq, CSV_NOCLUSTER, "corosync does not run on this node");
 		return;
 	}
@@ -317,6 +318,9 @@ void csv_admin_request(struct csv_peer *p, const struct csv_msg *msg)
 		break;
 	case CSV_MSG_NODE_FACTS:
 		csv_facts_request(p, msg);
+		break;
+	case CSV_MSG_NODE_QUERY:
+		csv_query_request(p, msg);
 		break;
 	default:
 		csv_peer_error(p, msg->seq, CSV_PROTO, "request %u is not known here", msg->type);

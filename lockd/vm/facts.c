@@ -2,7 +2,7 @@
 /*
  * Message: magic u32, version u8, kind u8, two bytes of zero, node u32, its askers's number u32, token u64; then, in an
  * ANSWER, the facts.  `node` is who is asked; only the one that asked takes the answer, by its token.  The other
- * kinds have only the first three fields, and then a body for paths.c or versions.c.
+ * kinds have only the first three fields, and then a body for paths.c, versions.c or query.c.
  */
 #include <corosync/cpg.h>
 #include <poll.h>
@@ -13,6 +13,7 @@
 #include "csv/types.h"
 #include "lockd/daemon/paths.h"
 #include "lockd/vm/facts.h"
+#include "lockd/vm/query.h"
 #include "lockd/vm/versions.h"
 
 #define GROUP_NAME "csvfs-facts"
@@ -136,6 +137,10 @@ static void on_deliver(cpg_handle_t handle, const struct cpg_name *name, uint32_
 		csv_paths_take_notice(d, nodeid, (const char *)msg + sizeof(h), len - sizeof(h));
 	else if (h.kind == CSV_FACTS_VERSION)
 		csv_versions_take(nodeid, (const char *)msg + sizeof(h), len - sizeof(h));
+	else if (h.kind == CSV_FACTS_QUERY)
+		csv_query_take(d, nodeid, (const char *)msg + sizeof(h), len - sizeof(h));
+	else if (h.kind == CSV_FACTS_REPLY)
+		csv_query_take_reply(d, nodeid, (const char *)msg + sizeof(h), len - sizeof(h));
 }
 
 static void on_members(cpg_handle_t handle, const struct cpg_name *name, const struct cpg_address *members,
@@ -150,6 +155,7 @@ static void on_members(cpg_handle_t handle, const struct cpg_name *name, const s
 	for (size_t i = 0; i < nleft; i++) {
 		csv_paths_left(d, left[i].nodeid);
 		csv_versions_left(left[i].nodeid);
+		csv_query_left(left[i].nodeid);
 	}
 	/* A node may also be back already: corosync can report its new csvlockd before the end of the old one. */
 	csv_paths_repeat(d);
@@ -224,6 +230,7 @@ void csv_facts_close(struct csv_daemon *d)
 	}
 	csv_paths_forget();
 	csv_versions_forget();
+	csv_query_left(0);
 	if (trying)
 		qb_loop_timer_del(d->loop, again);
 	trying = false;
@@ -282,6 +289,7 @@ void csv_facts_request(struct csv_peer *p, const struct csv_msg *msg)
 
 void csv_facts_gone(struct csv_peer *p)
 {
+	csv_query_gone(p);
 	csv_list_each_safe(struct question, q, &waiting, link) {
 		if (q->peer == p->id)
 			forget(q);

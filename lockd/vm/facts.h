@@ -36,8 +36,10 @@ enum csv_facts_kind {
 	CSV_FACTS_PATH = 3,
 	CSV_FACTS_VERSION = 4,
 	CSV_FACTS_RESET_NOTICE = 5,
+	CSV_FACTS_QUERY = 6,
+	CSV_FACTS_REPLY = 7,
 };
-/* Multicasts a message of lockd/daemon/paths.c or versions.c, which share the group.  False: try again later. */
+/* Multicasts a message of lockd/daemon/paths.c, versions.c or query.c, which share the group.  False: try again later. */
 bool csv_facts_announce(enum csv_facts_kind kind, const void *body, size_t len);
 
 #endif

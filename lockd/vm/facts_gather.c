@@ -14,6 +14,7 @@
 #include "lib/vm/tls.h"
 #include "lockd/daemon/paths.h"
 #include "lockd/vm/facts.h"
+#include "vm/running.h"
 
 /* A line with its newline, so that it fits a record's text. */
 #define LINE_MAX_LEN (sizeof(((struct csv_msg *)0)->text) - 1)
@@ -255,6 +256,9 @@ void csv_facts_gather(struct csv_daemon *d, char *text)
 	/* The flags and the VMs come last, so they are left out first. */
 	if (!access(csv_state_path(CSV_STATE_DRAINED, path), F_OK))
 		add(&o, "drained yes\n");
+	add(&o, "queries yes\n");
+	if (csv_domains_defined())
+		add(&o, "domains yes\n");
 	add_memory(&o);
 	if (*d->conf.migration_address)
 		add(&o, "migration_address %s\n", d->conf.migration_address);

@@ -85,6 +85,12 @@ def test_restart_of_a_daemon_stops_nothing_else(units):
     assert {("RefuseManualStop", "yes")} <= units["csvfs-vms.service"]
 
 
+def test_a_mounted_volume_keeps_the_records_of_domains_current(units):
+    mounted = units["csvfs-mounted@csv-vol1.target"]
+    assert {("Wants", "csvfs-domains.path"), ("Wants", "csvfs-domains.service")} <= mounted
+    assert {("PathChanged", "/etc/libvirt/qemu"), ("Triggers", "csvfs-domains.service")} <= units["csvfs-domains.path"]
+
+
 def test_each_stop_command_of_open_iscsi_is_guarded(units):
     commands = {word.rpartition("/")[2] for key, word in units["open-iscsi.service"] if key == "Command Line"}
     assert commands == {"true", "keep-iscsi"}

@@ -116,6 +116,14 @@ const struct csv_command csv_commands[] = {
 		.run = csv_cmd_node_reload,
 	},
 	{
+		.name = "node answer",
+		.operands = "TOPIC",
+		.summary = "Answer another node's question about VMs (internal)",
+		.details = "csvlockd runs this command when a vm command on another node needs it.",
+		.example = "csvadm node answer domains",
+		.run = csv_cmd_node_answer,
+	},
+	{
 		.name = "cluster init",
 		.operands = "[NAME]",
 		.summary = "Create a cluster, or adopt an existing one",

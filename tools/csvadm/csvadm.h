@@ -65,6 +65,7 @@ enum csv_err csv_cmd_node_list(struct csv_call *c);
 enum csv_err csv_cmd_node_fence(struct csv_call *c);
 enum csv_err csv_cmd_node_rejoin(struct csv_call *c);
 enum csv_err csv_cmd_node_reload(struct csv_call *c);
+enum csv_err csv_cmd_node_answer(struct csv_call *c);
 enum csv_err csv_cmd_node_drain(struct csv_call *c);
 enum csv_err csv_cmd_node_undrain(struct csv_call *c);
 enum csv_err csv_cmd_cluster_init(struct csv_call *c);

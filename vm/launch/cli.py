@@ -76,7 +76,7 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
             return domain_hook.run(words[1], words[2], node)
         if records:
             from libvirt_hook import domain_owner
-            print(json.dumps({"schema": 1, "files": domain_owner.record_defined(words[1:], node)}))
+            print(json.dumps({"schema": 1, **domain_owner.record_defined(words[1:], node)}))
             return 0
         from . import definition, process  # libvirt waits for the hook several times, which needs neither.
         if words[0] == "--accept-disk":

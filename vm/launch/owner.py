@@ -17,22 +17,26 @@ DEFINITIONS_MAX = 16  # for one file, so that their paths fit in the attribute
 
 def record_definition(source: File, name: str, files: Iterable[File]) -> None:
     """source: the definition of the VM `name`."""
-    path = os.path.relpath(source.path, source.root)
+    path, inode = os.path.relpath(source.path, source.root), source.entry.status.st_ino
     if path == f"vms/{name}/{name}.ini" or not path.isprintable():  # The latter may not be UTF-8.
         return
     for file in (file for file in files if file.root == source.root):
         with contextlib.suppress(OSError):
             record = read_attribute(file.entry, XATTR_OWNER)
-            if path not in (known := record.get("definitions", [])):
-                write_attribute(file.entry, XATTR_OWNER, record | {"definitions": [*known, path][-DEFINITIONS_MAX:]})
+            known = dict(record.get("definitions", {}))
+            if known.get(path) != inode:
+                others = [each for each in known.items() if each[0] != path and each[1] != inode]
+                known = dict([*others, (path, inode)][-DEFINITIONS_MAX:])
+                write_attribute(file.entry, XATTR_OWNER, record | {"definitions": known})
 
 
 def record_domain(file: File, name: str, uuid: str) -> bool:
-    """Returns whether the record has changed. Of the domains that only read a file, it names the first."""
+    """Returns whether the file has the record of a domain now. Of those that only read it, that names the first."""
     with contextlib.suppress(OSError):
         record = read_attribute(file.entry, XATTR_OWNER)
         wanted = record | {"domain": name, "domain_uuid": uuid}
         if "domain" not in record or (file.writes and wanted != record):
-            write_attribute(file.entry, XATTR_OWNER, wanted)
-            return True
+            write_attribute(file.entry, XATTR_OWNER, wanted)  # This ignores a read-only mount.
+            record = read_attribute(file.entry, XATTR_OWNER)
+        return "domain" in record
     return False

@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Reads a libvirt domain's XML. A hook must not call libvirt, so everything comes from libvirt's files."""
+import contextlib
 import os
 from pathlib import Path
 from xml.etree import ElementTree
 
 NAME_MAX = 63  # bytes, include/csv/limits.h
-ACTIVE_POOLS = Path("/run/libvirt/storage")
+POOLS = (Path("/run/libvirt/storage"), Path("/etc/libvirt/storage"))  # the active ones, and the defined ones
 
 
 def vm_name(name: str, domain: ElementTree.Element) -> str:
@@ -18,12 +19,11 @@ def source_path(source: ElementTree.Element) -> str | None:
     """The file or device that a <source> names, also as a volume of a pool."""
     if "volume" not in source.attrib:
         return source.get("file") or source.get("dev")
-    try:
-        pool = ElementTree.parse(ACTIVE_POOLS / f"{source.get('pool')}.xml")
-    except FileNotFoundError:
-        return None  # libvirt itself refuses a disk in a pool that is not active
-    folder = pool.findtext("pool/target/path")
-    return folder and os.path.join(folder, source.attrib["volume"])
+    for pools in POOLS:
+        with contextlib.suppress(FileNotFoundError):
+            folder = ElementTree.parse(pools / f"{source.get('pool')}.xml").findtext(".//target/path")
+            return folder and os.path.join(folder, source.attrib["volume"])
+    return None
 
 
 def direct_leases(domain: ElementTree.Element) -> dict[str, ElementTree.Element]:

@@ -85,7 +85,7 @@ def run(name: str, operation: str, node: Node) -> int:
             refusal.write_text(json.dumps([run_of(xml), str(error)]))
         return 0
     if operation == "prepare":
-        domain_owner.record(xml, node)
+        domain_owner.record(xml)
         snapshots = domain_revert.Snapshots(name)
         if refusal.exists():
             memory, reason = json.loads(refusal.read_text())
@@ -134,7 +134,7 @@ def run(name: str, operation: str, node: Node) -> int:
             file.unlink(missing_ok=True)
         if never_ran:
             saved.keep_records(xml, saved.Writer([vm]), node)
-        domain_owner.record_at_end(name, xml, node)
+        domain_owner.record(xml, list(domain.lasting_disks(xml).values()))  # What it wrote may have moved away.
     else:
         # QEMU has no flush of a direct disk that could fail. No earlier hook can tell a live from an offline migration.
         if operation == "started" and domain.direct_leases(xml) and domain_watch.awaits_guest(name) \
@@ -153,6 +153,7 @@ def run(name: str, operation: str, node: Node) -> int:
         elif operation == "started" and domain_watch.is_restored(name):
             held = saved.admit(xml, node, writer)
         restoring.unlink(missing_ok=True)
+        domain_owner.record(xml, list(domain.lasting_disks(xml).values()))  # Its backing files are known now.
         with contextlib.suppress(OSError, LaunchError):  # The watcher tries again.
             writer.backing = saved.states(saved.backing_files(xml) if operation == "started" else ())
         domain_watch.start(name, xml, node, os.pidfd_open(pid), writer, held)

@@ -8,8 +8,7 @@ from xml.etree import ElementTree
 
 from launch import owner
 from launch.containers import VIEW_SUFFIX
-from launch.errors import LaunchError
-from launch.files import File, find
+from launch.files import find
 from launch.node import Node
 
 from . import domain
@@ -25,57 +24,64 @@ def named_paths(xml: ElementTree.Element) -> dict[str, bool]:
     return {path: is_qcow2 for path, is_qcow2 in (dict.fromkeys(others, False) | named).items() if path}
 
 
-def backing_paths(path: str, node: Node) -> Iterator[str]:
-    """An overlay on the node's own disk may have its backing file on a volume."""
-    seen = {path}
-    while (overlay := node.resolver.ask("overlays", path)["overlays"][0]) and (path := overlay["backing"]) not in seen:
-        seen.add(path)
-        yield path
+def record_file(xml: ElementTree.Element, path: str) -> bool:
+    """False: the file may lie on a volume, but has no record."""
+    if not (file := find(path)):
+        return os.path.exists(path)
+    file.writes = path in domain.lasting_disks(xml).values()
+    return owner.record_domain(file, xml.findtext("name", ""), xml.findtext("uuid", ""))
 
 
-def record(xml: ElementTree.Element, node: Node, skip: Sequence[str] = (), whole: bool = False) -> list[File]:
-    """Returns the files on a volume. Without `whole`, it reads no backing files of an image that has its record.
+def record(xml: ElementTree.Element, skip: Sequence[str] = ()) -> None:
+    """For the hook. It reads no image, because the XML of a domain that has started lists the backing files."""
+    with contextlib.suppress(OSError):
+        for path in named_paths(xml).keys() - skip:
+            record_file(xml, path)
 
-    skip: files and folders that it must not touch.
-    """
-    written, found = domain.lasting_disks(xml).values(), []
 
-    def add(path: str) -> bool:
-        """False: the file has its record already."""
-        if not (file := find(path)):
-            return True
-        file.writes = path in written
-        found.append(file)
-        return owner.record_domain(file, xml.findtext("name", ""), xml.findtext("uuid", ""))
+def is_below(path: str, folders: Sequence[str]) -> bool:
+    return any(map(Path(path).is_relative_to, folders))
 
+
+def used_paths(xml: ElementTree.Element, offline: Sequence[str], node: Node) -> Iterator[str]:
+    """With the backing files. Unlike stale.chain(), this follows an overlay on the node's own disk too."""
     for path, is_qcow2 in named_paths(xml).items():
-        if not any(map(Path(path).is_relative_to, skip)) and (add(path) or whole) and is_qcow2:
-            for below in backing_paths(path, node):
-                add(below)
-    return found
+        seen = set()
+        while path not in seen:
+            seen.add(path)
+            yield path
+            if is_qcow2 and not is_below(path, offline):
+                overlay = node.resolver.ask("overlays", path)["overlays"][0]
+                path = overlay["backing"] if overlay else path
 
 
-def read_definition(path: Path) -> ElementTree.Element | None:
-    try:
-        return ElementTree.parse(path).getroot()
-    except (FileNotFoundError, ElementTree.ParseError):  # libvirt ignores such a file too.
-        return None
+def read_definitions() -> list[bytes]:
+    texts = []
+    for path in sorted(DEFINED_DOMAINS.glob("*.xml")):
+        with contextlib.suppress(FileNotFoundError):
+            texts.append(path.read_bytes())
+    return texts
 
 
-def record_at_end(name: str, xml: ElementTree.Element, node: Node) -> None:
-    """For what the domain has gained since its start. The disks that it wrote have records, and may have moved."""
-    with contextlib.suppress(OSError, LaunchError):
-        for each in (xml, read_definition(DEFINED_DOMAINS / f"{name}.xml")):
-            if each is not None:
-                record(each, node, list(domain.lasting_disks(xml).values()))
+def parse(texts: list[bytes]) -> Iterator[ElementTree.Element]:
+    for text in texts:
+        with contextlib.suppress(ElementTree.ParseError):  # libvirt ignores such a file too.
+            yield ElementTree.fromstring(text)
 
 
-def record_defined(offline: Sequence[str], node: Node) -> dict[str, str]:
-    """For all domains of this node. Returns a domain for each path. offline: the mount points that would block."""
-    users = {}
-    for xml in map(read_definition, sorted(DEFINED_DOMAINS.glob("*.xml"))):
-        if xml is not None:
-            for file in record(xml, node, offline, whole=True):
-                text = os.fsencode(file.path).decode(errors="replace")
-                users[text] = users[text.removesuffix(VIEW_SUFFIX)] = xml.findtext("name", "")
-    return users
+def record_defined(offline: Sequence[str], node: Node) -> dict[str, dict[str, str]]:
+    """For all domains of this node. Returns a domain for each path, and again for those that have no record.
+
+    offline: the mount points that would block.
+    It repeats itself after a change of the definitions, because systemd ignores one while csvfs-domains.service runs.
+    """
+    files, unrecorded, done = {}, {}, set()
+    while pending := [text for text in read_definitions() if text not in done]:
+        done.update(pending)
+        for xml in parse(pending):
+            for path in used_paths(xml, offline, node):
+                name = os.fsencode(path.removesuffix(VIEW_SUFFIX)).decode(errors="replace")
+                files[name] = xml.findtext("name", "")
+                if is_below(path, offline) or not record_file(xml, path):
+                    unrecorded[name] = files[name]
+    return {"files": files, "unrecorded": unrecorded}

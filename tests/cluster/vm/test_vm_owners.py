@@ -10,6 +10,7 @@ from vmcommands import BUSY, VMS, csvadm, nodes, refused, run  # noqa: F401
 
 pytestmark = pytest.mark.qemu
 HOME = f"{VMS}/web1"
+UNREADABLE = "/etc/libvirt/qemu/folder.xml"
 SMALL = ("--memory", "32M", "--accel", "tcg")
 
 
@@ -21,9 +22,10 @@ def make_vm(node, *names):
 
 
 def test_the_disk_of_a_domain_that_is_shut_off_stays(nodes, hosts, disks, define, place):  # noqa: F811
-    """Only n2 knows the domain that has run, and only n1 knows the one that has not."""
+    """Only n2 knows the domain that has run and one that has not, and only n1 knows another that has not."""
     n1, n2 = hosts
-    make_vm(n1.node, "ran.vhd", "defined.vhd", "plugged.vhd", "base.vhd", "own.vhd")
+    used = ["base.vhd", "defined.vhd", "far.vhd", "plugged.vhd", "pooled.vhd", "ran.vhd", "unmounted.vhd"]
+    make_vm(n1.node, *used, "own.vhd")
     n2.node.run(["qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", f"{HOME}/base.vhd@raw", "/run/local.qcow2"])
     local = "<disk type='file'><driver type='qcow2'/><source file='/run/local.qcow2'/><target dev='vdx'/></disk>"
     n1.node.run(["ln", "-s", HOME, f"{place}/link"])
@@ -35,11 +37,19 @@ def test_the_disk_of_a_domain_that_is_shut_off_stays(nodes, hosts, disks, define
     csvadm(n1.node, "vm", "checkpoint", "revert", "web1", "one")  # The disks have new inodes now.
     csvadm(n1.node, "vm", "checkpoint", "delete", "web1", "one")
     n1.virsh("define", define("defined", disk="link/defined.vhd@raw"))
+    n1.node.run(["sh", "-ec", f"cd {HOME}; cp ran.vhd copy; mv copy ran.vhd"])
+    # The pool is not active, as none is before libvirtd has started. Only n1 can resolve the second path.
+    n2.virsh("pool-define-as", "home", "dir", "--target", HOME)
+    n1.node.run(["ln", "-s", HOME, "/run/only-n1"])
+    more = ("<disk type='volume'><source pool='home' volume='pooled.vhd'/><target dev='vdx'/></disk>"
+            "<disk type='file'><source file='/run/only-n1/unmounted.vhd@raw'/><target dev='vdy'/></disk>")
+    n2.virsh("define", define("far", disk="link/far.vhd@raw", devices=more))
 
     said = run(n1.node, 0, "vm", "move", "web1", "--volume", "vol2").stderr
+    n2.virsh("pool-undefine", "home")
     assert "libvirt domain ran has used it" in said and "the VM defined uses it" in said
     left = sorted(path.name for path in n1.node.path(HOME).iterdir())
-    assert left == ["base.vhd", "defined.vhd", "plugged.vhd", "ran.vhd"]
+    assert left == used
     assert csvadm(n1.node, "vm", "delete", "web1", "--yes")["kept"] == []
     n2.virsh("start", "ran")
     n2.virsh("destroy", "ran")
@@ -49,17 +59,36 @@ def test_the_disk_of_a_domain_that_is_shut_off_stays(nodes, hosts, disks, define
     assert "libvirt domain defined" in refused(n2.node, BUSY, "vm", "import", HOME, "--accel", "tcg")
 
 
-def test_the_disk_of_a_definition_elsewhere_stays_while_that_names_it(nodes, place):  # noqa: F811
+def test_delete_needs_the_answer_of_each_member(nodes):  # noqa: F811
+    n1, _, n3 = nodes
+    make_vm(n1, "own.vhd")
+    n3.run(["mkdir", "-p", UNREADABLE])
+    try:
+        assert "cannot ask n3" in refused(n1, 1, "vm", "delete", "web1", "--yes")
+    finally:
+        n3.run(["rmdir", UNREADABLE])
+    assert n1.path(f"{HOME}/own.vhd").exists()
+
+
+def test_the_disk_of_a_definition_elsewhere_stays_while_that_may_name_it(nodes, place):  # noqa: F811
+    """db drops a disk, mail is renamed, and news is deleted after a rename."""
     n1, n2, _ = nodes
-    make_vm(n1, "lent.vhd", "returned.vhd")
-    other = n1.path(f"{place}/db.ini")
-    head = f"[vm]\nname = db\nmemory = 32\naccel = tcg\n[disk 0]\npath = {HOME}/lent.vhd\n"
-    other.write_text(f"{head}[disk 1]\npath = {HOME}/returned.vhd\n")
-    csvadm(n1, "vm", "start", f"{place}/db.ini")
-    csvadm(n1, "vm", "stop", "db", "--force")
-    other.write_text(head)
-    assert csvadm(n2, "vm", "delete", "web1", "--yes")["kept"] == [f"{HOME}/lent.vhd"]
-    assert [path.name for path in n1.path(HOME).iterdir()] == ["lent.vhd"]
+    make_vm(n1, "lent.vhd", "returned.vhd", "mail.vhd", "news.vhd")
+
+    def write(name, *files):
+        n1.path(f"{place}/{name}.ini").write_text(f"[vm]\nname = {name}\nmemory = 32\naccel = tcg\n" + "".join(
+            f"[disk {number}]\npath = {HOME}/{file}.vhd\n" for number, file in enumerate(files)))
+
+    for name, *files in (("db", "lent", "returned"), ("mail", "mail"), ("news", "news")):
+        write(name, *files)
+        csvadm(n1, "vm", "start", f"{place}/{name}.ini")
+        csvadm(n1, "vm", "stop", name, "--force")
+    write("db", "lent")
+    for name in ("mail", "news"):
+        n1.run(["mv", f"{place}/{name}.ini", f"{place}/old-{name}.ini"])
+    csvadm(n1, "vm", "delete", f"{place}/old-news.ini", "--yes")
+    assert csvadm(n2, "vm", "delete", "web1", "--yes")["kept"] == [f"{HOME}/lent.vhd", f"{HOME}/mail.vhd"]
+    assert sorted(path.name for path in n1.path(HOME).iterdir()) == ["lent.vhd", "mail.vhd"]
 
 
 @pytest.mark.parametrize("command", [("delete", "--yes"), ("move", "--volume", "vol2")])

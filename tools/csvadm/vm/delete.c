@@ -49,23 +49,21 @@ static enum csv_err remove_entry(struct deletion *d, const struct csv_vm_entry *
 	return CSV_OK;
 }
 
-/* A VM owns what its definition names in its own folder, and what vm import has given it elsewhere. */
-static bool is_owned(const struct deletion *d, const char *path)
+/* The record says whom vm import has given a file. Without that, a VM owns what its definition names in its folder. */
+static bool is_owned(const struct deletion *d, const char *path, const json_t *record)
 {
-	json_auto_t *record = NULL;
-
-	if (d->folder && csv_path_is_below(path, d->folder->path))
-		return true;
-	record = csv_vm_owner_read(path);
-	return d->uuid && csv_json_is(record, "vm_uuid", d->uuid);
+	if (json_object_get(record, "vm_uuid"))
+		return d->uuid && csv_json_is(record, "vm_uuid", d->uuid);
+	return d->folder && csv_path_is_below(path, d->folder->path);
 }
 
 /* Says so if another VM needs a file that this one owns. */
-static bool is_needed(const struct deletion *d, const char *path)
+static bool is_needed(const struct deletion *d, const char *path, const json_t *record)
 {
-	json_auto_t *record = csv_vm_owner_read(path);
 	const json_t *other = json_object_get(d->others, path);
 	char definition[PATH_MAX];
+	enum csv_vm_listed listed =
+	    csv_vm_owner_find_definition(record, d->vm.origin.root, path, d->vm.definition->entry, definition);
 
 	if (!record)
 		csv_warning(d->c, "%s stays, because its record of users cannot be read: %s", path, strerror(errno));
@@ -76,7 +74,12 @@ static bool is_needed(const struct deletion *d, const char *path)
 		    d->c,
 		    "%s stays, because the libvirt domain %s has used it; remove it if no domain of any node uses it",
 		    path, csv_json_text(record, "domain"));
-	else if (csv_vm_owner_find_definition(record, d->vm.origin.root, path, d->vm.definition->path, definition))
+	else if (listed == CSV_VM_LISTED_GONE)
+		csv_warning(d->c,
+			    "%s stays, because the VM of %s has used it, and that definition may have been renamed; "
+			    "remove the file if no VM uses it",
+			    path, definition);
+	else if (listed)
 		csv_warning(d->c, "%s stays, because the VM of %s uses it", path, definition);
 	else
 		return false;
@@ -86,7 +89,9 @@ static bool is_needed(const struct deletion *d, const char *path)
 /* A layer of a disk, the file of a checkpoint, or an overlay that a block job has taken out of a disk. */
 static bool is_own_overlay(const struct deletion *d, const char *path)
 {
-	if (!is_owned(d, path))
+	json_auto_t *record = csv_vm_owner_read(path);
+
+	if (!is_owned(d, path, record))
 		return false;
 	for (const struct csv_vm_file *file = d->vm.r.files; file; file = file->next)
 		if (!strcmp(file->path, path))
@@ -113,7 +118,9 @@ static bool lies_below_foreign_overlay(struct deletion *d, const char *path, uns
 /* The checkpoints of such a file stay too. */
 static bool is_foreign(const struct deletion *d, const char *path)
 {
-	return !is_owned(d, path) || is_needed(d, path);
+	json_auto_t *record = csv_vm_owner_read(path);
+
+	return !is_owned(d, path, record) || is_needed(d, path, record);
 }
 
 static bool keeps(struct deletion *d, const char *path, bool foreign)
@@ -134,8 +141,9 @@ static enum csv_err remove_checkpoints(struct deletion *d, const char *path)
 
 	for (unsigned i = 0; !err && i < part.count; i++) {
 		const char *file = csv_arena_printf(&d->vm.r.arena, "%s/%s", part.folder, part.checkpoints[i].file);
+		json_auto_t *record = csv_vm_owner_read(file);
 
-		if (!keeps(d, file, is_needed(d, file)) &&
+		if (!keeps(d, file, is_needed(d, file, record)) &&
 		    !(err = csv_ckpt_part_remove(&part, &part.checkpoints[i], &d->c->why)))
 			json_array_append_new(d->removed, json_string_nocheck(file));
 	}
@@ -220,6 +228,9 @@ static enum csv_err remove_all(struct deletion *d, const char *name)
 		err = remove_tpm_state(d, vm->tpm->entry);
 	if (err)
 		return err;
+	for (const struct csv_vm_file *file = vm->r.files; file; file = file->next)
+		if (file->entry)
+			csv_vm_owner_drop_definition(file->entry, vm->origin.root, vm->definition->entry);
 	unlinkat(folder->fd, csv_arena_printf(&d->vm.r.arena, ".%s.lease", name), 0);
 	err = remove_entry(d, vm->definition->entry);
 	if (!err && d->folder && unlinkat(folder->parent->fd, folder->name, AT_REMOVEDIR))

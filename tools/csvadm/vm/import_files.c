@@ -133,6 +133,7 @@ static enum csv_err check_record(struct csv_call *c, const struct csv_vm_request
 				 const char *volume)
 {
 	json_auto_t *record = csv_vm_owner_read(path);
+	enum csv_vm_listed listed;
 	char definition[PATH_MAX];
 
 	if (!record)
@@ -142,7 +143,12 @@ static enum csv_err check_record(struct csv_call *c, const struct csv_vm_request
 		return csv_fail(&c->why, CSV_BUSY,
 				"if no domain uses it any more, run setfattr -x " CSV_XATTR_OWNER " on the file",
 				"%.150s is a disk of the libvirt domain %.63s", path, csv_json_text(record, "domain"));
-	if (csv_vm_owner_find_definition(record, volume, path, NULL, definition))
+	listed = csv_vm_owner_find_definition(record, volume, path, NULL, definition);
+	if (listed == CSV_VM_LISTED_GONE)
+		return csv_fail(&c->why, CSV_BUSY,
+				"if no VM uses it any more, run setfattr -x " CSV_XATTR_OWNER " on the file",
+				"%.100s is a disk of the VM that was defined in %.100s", path, definition);
+	if (listed)
 		return csv_fail(&c->why, CSV_BUSY, USE_OWN_DISK, "%.100s is a disk of the VM in %.100s", path,
 				definition);
 	return CSV_OK;

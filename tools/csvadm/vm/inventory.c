@@ -27,7 +27,6 @@ struct reader {
 	struct csv_call *c;
 	struct csv_inventory *inv;
 	const char *only;
-	json_t *nodes;	 /* name of each member -> its id */
 	json_t *mounts;	 /* mount point -> {name, state, uuid}, as csvlockd knows it */
 	json_t *running; /* {name, node, manager, leased} each */
 };
@@ -66,7 +65,10 @@ static void on_status(void *arg, const struct csv_msg *msg)
 		csv_out_uuid(mount, "uuid", msg->volume.uuid);
 		json_object_set_new_nocheck(r->mounts, msg->volume.mount, mount);
 	} else if (msg->type == CSV_MSG_STATUS_NODE && (msg->node.self || !strcmp(msg->node.state, "member"))) {
-		json_object_set_new_nocheck(r->nodes, msg->node.name, json_integer(msg->node.nodeid));
+		json_object_set_new_nocheck(r->inv->members, msg->node.name,
+					    json_pack("{sI}", "id", (json_int_t)msg->node.nodeid));
+	} else if (msg->type == CSV_MSG_STATUS_NODE) {
+		json_object_set_new_nocheck(r->inv->absent, msg->node.name, json_string(msg->node.state));
 	}
 }
 
@@ -153,9 +155,9 @@ static void unescape(char *text)
 	*out = 0;
 }
 
-static void ask_node(struct reader *r, struct csv_client *cl, const char *node, uint32_t id)
+static void ask_node(struct reader *r, struct csv_client *cl, const char *node, json_t *member)
 {
-	json_t *facts = csv_facts_of(cl, id, r->c->timeout_ms), *lines, *line;
+	json_t *facts = csv_facts_of(cl, (uint32_t)csv_json_int(member, "id"), r->c->timeout_ms), *lines, *line;
 	const char *announced;
 	uint64_t count;
 	size_t i;
@@ -175,7 +177,8 @@ static void ask_node(struct reader *r, struct csv_client *cl, const char *node, 
 		csv_running_each(r->c->run_dir, on_local_vm, r);
 	else if (!announced || !csv_number(announced, 0, json_array_size(lines), &count))
 		json_array_append_new(r->inv->unreported, json_string(node));
-	json_decref(facts);
+	if (facts)
+		json_object_set_new(member, "facts", facts);
 }
 
 static enum csv_err ask_cluster(struct reader *r, bool with_vms)
@@ -187,7 +190,7 @@ static enum csv_err ask_cluster(struct reader *r, bool with_vms)
 	struct csv_client *cl;
 	enum csv_err err = csv_lockd(c, &cl, &welcome);
 	const char *node;
-	json_t *id;
+	json_t *member;
 
 	if (err == CSV_NOCLUSTER) {
 		csv_why_init(&c->why);
@@ -206,10 +209,10 @@ static enum csv_err ask_cluster(struct reader *r, bool with_vms)
 	/* A list may have gaps, but a command for one VM needs its volume and waits. The first release refuses this. */
 	if (!err && with_vms && !r->only)
 		csv_client_call(cl, &(struct csv_msg){ .type = CSV_MSG_WAIT_LIST }, c->timeout_ms, on_wait, r, NULL);
-	json_object_foreach(r->nodes, node, id)
+	json_object_foreach(inv->members, node, member)
 	{
 		if (!err && with_vms)
-			ask_node(r, cl, node, (uint32_t)json_integer_value(id));
+			ask_node(r, cl, node, member);
 	}
 	csv_client_close(cl);
 	return err;
@@ -328,13 +331,15 @@ static json_t *sorted_by_name(json_t *vms)
 
 static enum csv_err read_all(struct csv_call *c, const char *only, bool with_vms, struct csv_inventory *inv)
 {
-	struct reader r = { c, inv, only, json_object(), json_object(), json_array() };
+	struct reader r = { c, inv, only, json_object(), json_array() };
 	enum csv_err err;
 
 	*inv = (struct csv_inventory){ .vms = json_array(),
 				       .unnamed = json_array(),
 				       .volumes = json_array(),
 				       .offline = json_array(),
+				       .members = json_object(),
+				       .absent = json_object(),
 				       .unreported = json_array() };
 	err = ask_cluster(&r, with_vms);
 	if (!err)
@@ -343,7 +348,6 @@ static enum csv_err read_all(struct csv_call *c, const char *only, bool with_vms
 	for (size_t i = 0; with_vms && i < json_array_size(inv->volumes); i++)
 		list_defined(&r, json_array_get(inv->volumes, i));
 	inv->vms = sorted_by_name(inv->vms);
-	json_decref(r.nodes);
 	json_decref(r.mounts);
 	json_decref(r.running);
 	return err;
@@ -365,6 +369,8 @@ void csv_inventory_free(struct csv_inventory *inv)
 	json_decref(inv->unnamed);
 	json_decref(inv->volumes);
 	json_decref(inv->offline);
+	json_decref(inv->members);
+	json_decref(inv->absent);
 	json_decref(inv->unreported);
 	memset(inv, 0, sizeof(*inv));
 }

@@ -17,6 +17,8 @@ struct csv_inventory {
 	json_t *unnamed;    /* the same for VMs on a snapshot whose names belong to others (copies.h) */
 	json_t *volumes;    /* {name, dir} of each volume that can be read; also {uuid, original} if known */
 	json_t *offline;    /* {name, dir, state} of each volume that would block or fail */
+	json_t *members;    /* {id, facts} by the name of each member; no facts if it has not been asked or not answered */
+	json_t *absent;     /* the state of each other node, by its name */
 	json_t *unreported; /* names of the members that did not list their VMs */
 	bool has_unleased;  /* a VM runs, but its node reports no lease for it */
 	bool alone;         /* csvlockd does not run, so no other node was asked */

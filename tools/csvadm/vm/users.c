@@ -1,18 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/csvadm/vm/users.h"
 
-#include <fnmatch.h>
 #include <string.h>
 
-#include "lib/base/files.h"
-#include "lib/base/try.h"
 #include "lib/text/json.h"
-#include "tools/csvadm/vm/helper.h"
+#include "tools/csvadm/vm/domains.h"
 #include "tools/csvadm/vm/inventory.h"
 #include "vm/resolve.h"
-
-#define DEFINED_DOMAINS "/etc/libvirt/qemu"
-#define OFFLINE_MAX 32
 
 static void add_layers(json_t *users, const struct csv_vm_layer *layer, bool with_parents, json_t *name)
 {
@@ -52,24 +46,6 @@ void csv_vm_add_uses(json_t *users, const char *definition, enum csv_vm_uses use
 	csv_vm_free(&vm);
 }
 
-/* libvirt tells its hook nothing of a definition, so a domain's files have no record before its first start. */
-static enum csv_err add_domains(struct csv_call *c, const struct csv_inventory *inv, json_t *users)
-{
-	const char *words[OFFLINE_MAX + 3] = { "", "--record-domains" };
-	json_auto_t *answer = NULL;
-	bool any = false;
-
-	csv_dir_each(e, DEFINED_DOMAINS)
-		any |= !fnmatch("*.xml", e.name, 0);
-	if (!any)
-		return CSV_OK;
-	for (size_t i = 0; i < json_array_size(inv->offline) && i < OFFLINE_MAX; i++)
-		words[2 + i] = csv_json_text(json_array_get(inv->offline, i), "dir");
-	TRY(csv_vm_ask_helper(c, words, &answer));
-	json_object_update_missing(users, json_object_get(answer, "files"));
-	return CSV_OK;
-}
-
 enum csv_err csv_vm_find_users(struct csv_call *c, enum csv_vm_uses uses, const char *except, json_t *users)
 {
 	struct csv_inventory inv;
@@ -86,7 +62,7 @@ enum csv_err csv_vm_find_users(struct csv_call *c, enum csv_vm_uses uses, const 
 			csv_vm_add_uses(users, path, uses, json_object_get(row, "name"));
 	}
 	if (!err && uses == CSV_VM_USES_ANY)
-		err = add_domains(c, &inv, users);
+		err = csv_domains_record(c, &inv, users);
 	csv_inventory_free(&inv);
 	return err;
 }

@@ -10,8 +10,8 @@ enum csv_vm_uses { CSV_VM_USES_ANY, CSV_VM_USES_BACKING /* only the backing file
 /* Adds to the object `users` each such path of one definition, with the value `name`. */
 void csv_vm_add_uses(json_t *users, const char *definition, enum csv_vm_uses uses, json_t *name);
 /*
- * Adds each such path with the name of one of its VMs. `except` is a definition, or NULL. CSV_VM_USES_ANY covers the
- * libvirt domains of this node too. The file's own record (owner.h) knows further users.
+ * Adds each such path with the name of one of its VMs. `except` is a definition, or NULL. The file's own record
+ * (owner.h) knows further users. CSV_VM_USES_ANY brings those up to date with the libvirt domains of all nodes.
  */
 enum csv_err csv_vm_find_users(struct csv_call *c, enum csv_vm_uses uses, const char *except, json_t *users);
 
