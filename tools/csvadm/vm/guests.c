@@ -10,7 +10,7 @@
 #include "lib/base/log.h"
 #include "lib/base/thread.h"
 #include "lib/vm/vmfile.h"
-#include "tools/csvadm/watch/sample.h"
+#include "tools/csvadm/sample/sample.h"
 #include "vm/running.h"
 
 #define LIBVIRT_STATUS "/run/libvirt/qemu/%s.xml"

@@ -11,7 +11,7 @@
 #include "tools/csvadm/vm/release.h"
 #include "tools/csvadm/vm/show.h"
 #include "tools/csvadm/vm/waiting.h"
-#include "tools/csvadm/watch/sample.h"
+#include "tools/csvadm/sample/sample.h"
 #include "vm/running.h"
 
 #define RETRY_MS 300	 /* for QEMU to repeat the request that failed, and for direct disks to start again */

@@ -9,7 +9,7 @@
 #include "lib/base/log.h"
 #include "lib/text/size.h"
 #include "tools/csvadm/volume/mounts.h"
-#include "tools/csvadm/watch/sample.h"
+#include "tools/csvadm/sample/sample.h"
 #include "lib/vm/helpers.h"
 
 #define ANSWER_MS 2000

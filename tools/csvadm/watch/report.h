@@ -5,7 +5,7 @@
 
 #include <stdio.h>
 
-#include "tools/csvadm/watch/sample.h"
+#include "tools/csvadm/sample/sample.h"
 
 /* Returns the JSON object that docs/MONITORING.md describes. The caller drops it. */
 json_t *csv_top_report(const struct csv_sample *before, const struct csv_sample *now);

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-#include "tools/csvadm/watch/sample.h"
+#include "tools/csvadm/sample/sample.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "lib/base/log.h"
-#include "tools/csvadm/watch/sample.h"
+#include "tools/csvadm/sample/sample.h"
 
 #define PIECE 65536u
 

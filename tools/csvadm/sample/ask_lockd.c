@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "tools/csvadm/cli/ask.h"
-#include "tools/csvadm/watch/sample.h"
+#include "tools/csvadm/sample/sample.h"
 
 static void count_node(struct csv_sample *s, const struct csv_msg_node *node)
 {
