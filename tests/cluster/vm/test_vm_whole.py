@@ -149,6 +149,7 @@ def test_resume(nodes, tmp_path):  # noqa: F811
     monitor.close()
     assert "runs on n1" in refused(n2, BUSY, "vm", "resume", "web1")
     assert health(n1) == ("paused", None, {"guest": "warning"})
+    assert [(vm["state"], vm["guest"]) for vm in csvadm(n2, "vm", "list")["vms"]] == [("running", "paused")]
     with contextlib.closing(qmp.Client(n1.path("/run/csvfs/vm/web1.qmp"))):
         assert health(n1) == (None, None, {"guest": "warning"})
     for _ in range(2):
@@ -169,6 +170,7 @@ def test_a_guest_on_a_full_volume(cluster, nodes, place, tmp_path, hooks):  # no
         wait_until("the pause", lambda: csvadm(n1, "vm", "show", "web1")["guest"] == "io-error", 60)
         assert health(n1) == ("io-error", None, {"guest": "error"})
         assert "vm resume web1" in run(n1, 0, "vm", "list").stderr
+        assert "on n1, check" in run(nodes[1], 0, "vm", "list").stderr
         assert "disk error" in refused(n1, BUSY, "vm", "stop", "web1")
         assert "paused again" in refused(n1, BUSY, "vm", "resume", "web1")
     finally:

@@ -4,6 +4,7 @@
 
 #include "lib/base/try.h"
 #include "tools/csvadm/vm/domains.h"
+#include "tools/csvadm/vm/guests.h"
 #include "tools/csvadm/vm/target.h"
 
 enum csv_err csv_cmd_node_answer(struct csv_call *c)
@@ -13,6 +14,7 @@ enum csv_err csv_cmd_node_answer(struct csv_call *c)
 		enum csv_err (*answer)(struct csv_call *c);
 	} topics[] = {
 		{ "domains", csv_domains_answer },
+		{ "guests", csv_guests_answer },
 	};
 
 	for (const struct topic *t = topics; t < topics + sizeof(topics) / sizeof(topics[0]); t++) {

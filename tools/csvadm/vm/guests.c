@@ -198,3 +198,23 @@ const struct csv_guest *csv_guests_find(const struct csv_guests *guests, const c
 			return &guests->at[i];
 	return NULL;
 }
+
+enum csv_err csv_guests_answer(struct csv_call *c)
+{
+	json_t *list = json_array();
+	struct csv_guests guests;
+
+	csv_guests_read(c->run_dir, NULL, &guests);
+	for (size_t i = 0; i < guests.count; i++) {
+		json_t *row = json_object();
+
+		csv_out_message(row, "name", guests.at[i].name);
+		csv_out_str(row, "manager", guests.at[i].manager);
+		csv_out_str(row, "guest", guests.at[i].state);
+		csv_out_str(row, "disk_state", csv_stalls_word(&guests.at[i].disks));
+		json_array_append_new(list, row);
+	}
+	csv_guests_free(&guests);
+	c->result = json_pack("{so}", "guests", list);
+	return CSV_OK;
+}

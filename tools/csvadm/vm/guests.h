@@ -28,6 +28,8 @@ void csv_guests_read(const char *run_dir, const struct csv_sample *sample, struc
 void csv_guests_free(struct csv_guests *guests);
 /* The first with this name and, unless it is NULL, this manager. NULL: there is none. */
 const struct csv_guest *csv_guests_find(const struct csv_guests *guests, const char *name, const char *manager);
+/* For another node. c->result: {guests: [{name, manager, guest, disk_state}]}. */
+enum csv_err csv_guests_answer(struct csv_call *c);
 
 enum csv_guest_health {
 	CSV_GUEST_FINE,	  /* it runs, sleeps, starts or migrates, or its state is not known */

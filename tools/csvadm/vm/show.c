@@ -3,17 +3,22 @@
 #include "tools/csvadm/vm/show.h"
 
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 #include "lib/base/files.h"
 #include "lib/text/json.h"
 #include "vm/running.h"
 #include "lib/vm/vmfile.h"
+#include "tools/csvadm/node/facts.h"
+#include "tools/csvadm/node/query.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/guests.h"
 #include "tools/csvadm/vm/inventory.h"
 #include "tools/csvadm/vm/qemu.h"
 #include "tools/csvadm/vm/waiting.h"
+
+#define GUESTS_MS 10000 /* for another node, where a QEMU or a csvfs that hangs takes a few seconds */
 
 static void warn_of_gaps(struct csv_call *c, const struct csv_inventory *inv)
 {
@@ -39,8 +44,7 @@ static void warn_of_gaps(struct csv_call *c, const struct csv_inventory *inv)
 	}
 }
 
-/* Only a VM's own node knows these states. */
-static void add_guests(struct csv_call *c, const struct csv_inventory *inv)
+static void add_own_guests(struct csv_call *c, const struct csv_inventory *inv)
 {
 	struct csv_guests guests;
 	json_t *row;
@@ -64,6 +68,58 @@ static void add_guests(struct csv_call *c, const struct csv_inventory *inv)
 		csv_stalls_warn(c, guest->name, &guest->disks);
 	}
 	csv_guests_free(&guests);
+}
+
+static void add_far_guest(struct csv_call *c, json_t *row, const json_t *guest)
+{
+	const char *name = csv_json_text(row, "name"), *node = csv_json_text(row, "node");
+	const char *state = csv_json_text(guest, "guest"), *disks = csv_json_text(guest, "disk_state");
+	struct csv_why why;
+
+	csv_out_str(row, "guest", state);
+	csv_out_str(row, "disk_state", disks);
+	if (csv_guest_judge(name, csv_json_text(row, "manager"), state, &why) == CSV_GUEST_FAILED)
+		csv_warning(c, "%s; on %s, %s", why.text, node, why.hint);
+	if (*disks)
+		csv_warning(c, "%s: a direct disk is %s; run csvadm vm list on %s for the cause", name, disks, node);
+}
+
+/* Only a VM's own node knows these states. An older release does not tell them. */
+static void add_guests_of(struct csv_call *c, const struct csv_inventory *inv, const char *node, const json_t *member)
+{
+	json_auto_t *answer = NULL;
+	json_t *row, *guest;
+	struct csv_why why;
+	size_t i, k;
+
+	csv_why_init(&why);
+	if (!csv_json_find(inv->vms, "node", node) || !*csv_fact(json_object_get(member, "facts"), "queries"))
+		return;
+	if (csv_query_node(c, (uint32_t)csv_json_int(member, "id"), "guests", MIN(c->timeout_ms, GUESTS_MS), &answer,
+			   &why))
+		csv_warning(c, "cannot ask %s whether its guests run: %s", node, why.text);
+	json_array_foreach(json_object_get(answer, "guests"), k, guest)
+	{
+		json_array_foreach(inv->vms, i, row)
+		{
+			if (csv_json_is(row, "node", node) && csv_json_is(row, "name", csv_json_text(guest, "name")) &&
+			    csv_json_is(row, "manager", csv_json_text(guest, "manager")))
+				add_far_guest(c, row, guest);
+		}
+	}
+}
+
+static void add_guests(struct csv_call *c, const struct csv_inventory *inv)
+{
+	const char *node;
+	json_t *member;
+
+	add_own_guests(c, inv);
+	json_object_foreach(inv->members, node, member)
+	{
+		if (!geteuid() && strcmp(node, inv->self) != 0)
+			add_guests_of(c, inv, node, member);
+	}
 }
 
 enum csv_err csv_cmd_vm_list(struct csv_call *c)
