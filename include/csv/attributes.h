@@ -41,6 +41,8 @@
 /* ---- VMs ---- */
 
 #define CSV_XATTR_OWNER "trusted.csvfs.owner"
+#define CSV_XATTR_AUTOSTART "trusted.csvfs.autostart"
+#define CSV_XATTR_AUTOSTART_BOOTS "trusted.csvfs.autostart-boots"
 #define CSV_XATTR_GENERATION "trusted.csvfs.generation"
 #define CSV_XATTR_RUN "trusted.csvfs.run"
 #define CSV_XATTR_REPLACED "trusted.csvfs.replaced"

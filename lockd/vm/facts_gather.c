@@ -2,13 +2,16 @@
 /* This node's facts, out of /proc, /sys and the list of its mounts. */
 #include <arpa/inet.h>
 #include <ifaddrs.h>
+#include <limits.h>
 #include <net/if.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "lib/base/files.h"
+#include "lib/base/hex.h"
 #include "lib/host/statedir.h"
 #include "lib/scsi/lun.h"
 #include "lib/vm/tls.h"
@@ -18,6 +21,8 @@
 
 /* A line with its newline, so that it fits a record's text. */
 #define LINE_MAX_LEN (sizeof(((struct csv_msg *)0)->text) - 1)
+
+#define BOOT_BYTES 8
 
 struct out {
 	char *text;
@@ -225,6 +230,21 @@ static void add_initiators(struct out *o)
 	}
 }
 
+/* The run directory lasts as long as the boot, also in a container.  A symbolic link gets its text atomically. */
+static void add_boot(struct out *o, const char *run_dir)
+{
+	char path[PATH_MAX], id[2 * BOOT_BYTES + 1] = "";
+	uint8_t bytes[BOOT_BYTES];
+
+	snprintf(path, sizeof(path), "%s/boot", run_dir);
+	if (readlink(path, id, sizeof(id) - 1) < 0) {
+		arc4random_buf(bytes, sizeof(bytes));
+		if (symlink(csv_hex(id, bytes, sizeof(bytes)), path))
+			return;
+	}
+	add(o, "boot %s\n", id);
+}
+
 struct vm_list {
 	struct out *out;
 	unsigned count;
@@ -259,6 +279,8 @@ void csv_facts_gather(struct csv_daemon *d, char *text)
 	add(&o, "queries yes\n");
 	if (csv_domains_defined())
 		add(&o, "domains yes\n");
+	if (*d->conf.run_dir)
+		add_boot(&o, d->conf.run_dir);
 	add_memory(&o);
 	if (*d->conf.migration_address)
 		add(&o, "migration_address %s\n", d->conf.migration_address);

@@ -91,6 +91,14 @@ def test_a_mounted_volume_keeps_the_records_of_domains_current(units):
     assert {("PathChanged", "/etc/libvirt/qemu"), ("Triggers", "csvfs-domains.service")} <= units["csvfs-domains.path"]
 
 
+def test_autostart_follows_each_mount_and_holds_nothing_up(units):
+    for volume in ("csv-vol1", ODD):
+        service = f"csvfs-autostart@{volume}.service"
+        assert ("Wants", service) in units[f"csvfs-mounted@{volume}.target"]
+        assert {f"{volume}.mount", "csvfs-vms.service"} <= stops_before(units, service)
+        assert service not in stops_before(units, "libvirtd.service")
+
+
 def test_each_stop_command_of_open_iscsi_is_guarded(units):
     commands = {word.rpartition("/")[2] for key, word in units["open-iscsi.service"] if key == "Command Line"}
     assert commands == {"true", "keep-iscsi"}

@@ -250,6 +250,25 @@ const struct csv_command csv_vm_commands[] = {
 		.run = csv_cmd_vm_move,
 	},
 	{
+		.name = "vm autostart",
+		.operands = "enable|disable VM",
+		.summary = "Start a VM by itself after a power cut",
+		.details = "When the whole cluster has been down, one of the first nodes that mount the VM's volume starts "
+			   "it. vm stop suspends this until the next vm start. The command works on any node, and neither "
+			   "starts nor stops the VM. Exit code 3 means that the VM is highly available.",
+		.example = "csvadm vm autostart enable web1",
+		.run = csv_cmd_vm_autostart,
+	},
+	{
+		.name = "volume autostart",
+		.operands = "VOLUME",
+		.summary = "Start the VMs that are due after a power cut",
+		.details = "systemd runs this command after each mount. It starts the volume's VMs that have autostart, "
+			   "unless a node has seen to them since the whole cluster was last down.",
+		.example = "csvadm volume autostart vol1",
+		.run = csv_cmd_volume_autostart,
+	},
+	{
 		.name = "vm ha",
 		.operands = "enable|disable|list|setup [VM]",
 		.summary = "Let Pacemaker restart a VM when its node dies",

@@ -122,6 +122,8 @@ enum csv_err csv_cmd_vm_clone(struct csv_call *c);
 enum csv_err csv_cmd_vm_backup(struct csv_call *c);
 enum csv_err csv_cmd_vm_restore(struct csv_call *c);
 enum csv_err csv_cmd_vm_move(struct csv_call *c);
+enum csv_err csv_cmd_vm_autostart(struct csv_call *c);
+enum csv_err csv_cmd_volume_autostart(struct csv_call *c);
 enum csv_err csv_cmd_vm_ha(struct csv_call *c);
 enum csv_err csv_cmd_vm_console(struct csv_call *c);
 

@@ -358,6 +358,9 @@ def test_json_keys(site, folder):
             vhd unshare: {top}/c.iso
             vm create: web1 --disk {top}/a.vhdx --iso {top}/c.iso --bridge br0 --memory 32M --accel tcg
             vm start: web1
+            vm autostart enable: web1
+            volume autostart: vol1
+            vm autostart disable: web1
             vm show: web1
             vm resume: web1
             vm list:

@@ -118,7 +118,10 @@ def test_commands_cooperate(cluster, tmp_path):
     assert listed(n1, "web1") == [] and qemus(cluster, "web1") == {"n3": pid}
     assert not n3.path("/run/csvfs/ha/web1.vm").exists()
     csvadm(n3, "migrate", "web1", "--to", "n1")
+    csvadm(n2, "vm", "autostart", "enable", "web1")
     assert csvadm(n2, "vm", "ha", "enable", "web1")["node"] == "n1"
+    assert csvadm(n3, "vm", "show", "web1")["autostart"] is None
+    assert "is highly available" in refused(n3, BUSY, "vm", "autostart", "enable", "web1")
     assert boots(cluster, "web1") == 2 and not failures(n1, "csvfs-vm-web1")
 
 

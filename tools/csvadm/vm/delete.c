@@ -16,6 +16,7 @@
 #include "lib/text/json.h"
 #include "lib/text/path.h"
 #include "tools/csvadm/vhd/chain.h"
+#include "tools/csvadm/vm/autostart_mark.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/ha.h"
 #include "tools/csvadm/vm/inventory.h"
@@ -231,6 +232,7 @@ static enum csv_err remove_all(struct deletion *d, const char *name)
 	for (const struct csv_vm_file *file = vm->r.files; file; file = file->next)
 		if (file->entry)
 			csv_vm_owner_drop_definition(file->entry, vm->origin.root, vm->definition->entry);
+	csv_autostart_change(d->c, name, vm->definition->path, CSV_AUTOSTART_OFF);
 	unlinkat(folder->fd, csv_arena_printf(&d->vm.r.arena, ".%s.lease", name), 0);
 	err = remove_entry(d, vm->definition->entry);
 	if (!err && d->folder && unlinkat(folder->parent->fd, folder->name, AT_REMOVEDIR))

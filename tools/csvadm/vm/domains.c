@@ -6,9 +6,7 @@
 #include <string.h>
 
 #include "lib/base/try.h"
-#include "lib/host/mountfile.h"
 #include "lib/text/json.h"
-#include "lib/text/path.h"
 #include "tools/csvadm/node/facts.h"
 #include "tools/csvadm/node/query.h"
 #include "tools/csvadm/vm/helper.h"
@@ -65,14 +63,6 @@ static enum csv_err record_there(struct csv_call *c, const char *node, const jso
 	return CSV_OK;
 }
 
-static bool is_offline(const struct csv_inventory *inv, const char *path)
-{
-	for (size_t i = 0; i < json_array_size(inv->offline); i++)
-		if (csv_path_is_below(path, csv_json_text(json_array_get(inv->offline, i), "dir")))
-			return true;
-	return false;
-}
-
 /* If a volume is full, or not mounted on a domain's node, the name counts as this node resolves it. */
 static void add_paths(const struct csv_inventory *inv, json_t *paths, json_t *users)
 {
@@ -82,20 +72,14 @@ static void add_paths(const struct csv_inventory *inv, json_t *paths, json_t *us
 
 	json_object_foreach(paths, path, domain)
 	{
-		if (!is_offline(inv, path) && realpath(path, real) && !json_object_get(users, real))
+		if (!csv_inventory_find_offline(inv, path) && realpath(path, real) && !json_object_get(users, real))
 			json_object_set_nocheck(users, real, domain);
 	}
-}
-
-static void note_mount(void *found, const struct csv_mountfile *mount)
-{
-	*(bool *)found = true;
 }
 
 enum csv_err csv_domains_record(struct csv_call *c, const struct csv_inventory *inv, json_t *users)
 {
 	json_auto_t *own = NULL;
-	bool in_cluster = false;
 	const char *node;
 	json_t *each;
 
@@ -113,9 +97,7 @@ enum csv_err csv_domains_record(struct csv_call *c, const struct csv_inventory *
 	{
 		csv_warning(c, "the state of %s is \"%s\", so " ONLY_RECORDS, node, json_string_value(each));
 	}
-	if (inv->alone)
-		csv_mountfile_each(c->run_dir, note_mount, &in_cluster);
-	if (in_cluster)
+	if (inv->cut_off)
 		return csv_fail(
 		    &c->why, CSV_NOCLUSTER, "start it",
 		    "cannot ask the other nodes about their libvirt domains, because csvlockd does not run");

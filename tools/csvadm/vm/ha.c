@@ -16,6 +16,7 @@
 #include "vm/running.h"
 #include "lib/vm/vmfile.h"
 #include "tools/csvadm/node/child.h"
+#include "tools/csvadm/vm/autostart_mark.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/target.h"
 
@@ -190,7 +191,12 @@ static enum csv_err enable(struct csv_call *c, struct csv_vm_target *vm)
 	if (!strcmp(vm->state, "migrating"))
 		return csv_fail(&c->why, CSV_BUSY, "wait until the migration has ended", "%s is migrating", vm->name);
 	err = csv_vm_check_defined_name(vm->definition, vm->name, &c->why);
-	return err ? err : call(WORDS("enable", vm->name, vm->definition, vm->node), &c->result, &c->why);
+	if (!err)
+		err = call(WORDS("enable", vm->name, vm->definition, vm->node), &c->result, &c->why);
+	/* After a power cut, Pacemaker starts too late to be asked. */
+	if (!err && csv_autostart_change(c, vm->name, vm->definition, CSV_AUTOSTART_OFF))
+		csv_warning(c, "the autostart of %s is disabled, because Pacemaker starts it from now on", vm->name);
+	return err;
 }
 
 /* It also works for a VM that has been deleted. A name that nobody knows is an error. */

@@ -14,8 +14,10 @@
 
 #include "lib/base/files.h"
 #include "lib/host/mount_table.h"
+#include "lib/host/mountfile.h"
 #include "lib/text/json.h"
 #include "lib/text/number.h"
+#include "lib/text/path.h"
 #include "vm/running.h"
 #include "migrate/source/driver.h"
 #include "tools/csvadm/node/facts.h"
@@ -181,7 +183,12 @@ static void ask_node(struct reader *r, struct csv_client *cl, const char *node, 
 		json_object_set_new(member, "facts", facts);
 }
 
-static enum csv_err ask_cluster(struct reader *r, bool with_vms)
+static void note_cluster_mount(void *inv, const struct csv_mountfile *mount)
+{
+	((struct csv_inventory *)inv)->cut_off = true;
+}
+
+static enum csv_err ask_cluster(struct reader *r, bool with_vms, bool prompt)
 {
 	struct csv_msg status = { .type = CSV_MSG_STATUS }, nodes = { .type = CSV_MSG_NODE_LIST };
 	struct csv_inventory *inv = r->inv;
@@ -195,6 +202,7 @@ static enum csv_err ask_cluster(struct reader *r, bool with_vms)
 	if (err == CSV_NOCLUSTER) {
 		csv_why_init(&c->why);
 		inv->alone = true;
+		csv_mountfile_each(c->run_dir, note_cluster_mount, inv);
 		gethostname(inv->self, sizeof(inv->self) - 1);
 		if (with_vms)
 			csv_running_each(c->run_dir, on_local_vm, r);
@@ -207,7 +215,7 @@ static enum csv_err ask_cluster(struct reader *r, bool with_vms)
 	if (!err)
 		err = csv_client_call(cl, &nodes, c->timeout_ms, on_status, r, &c->why);
 	/* A list may have gaps, but a command for one VM needs its volume and waits. The first release refuses this. */
-	if (!err && with_vms && !r->only)
+	if (!err && prompt)
 		csv_client_call(cl, &(struct csv_msg){ .type = CSV_MSG_WAIT_LIST }, c->timeout_ms, on_wait, r, NULL);
 	json_object_foreach(inv->members, node, member)
 	{
@@ -329,7 +337,8 @@ static json_t *sorted_by_name(json_t *vms)
 	return sorted;
 }
 
-static enum csv_err read_all(struct csv_call *c, const char *only, bool with_vms, struct csv_inventory *inv)
+static enum csv_err read_all(struct csv_call *c, const char *only, bool with_vms, bool prompt,
+			     struct csv_inventory *inv)
 {
 	struct reader r = { c, inv, only, json_object(), json_array() };
 	enum csv_err err;
@@ -341,7 +350,7 @@ static enum csv_err read_all(struct csv_call *c, const char *only, bool with_vms
 				       .members = json_object(),
 				       .absent = json_object(),
 				       .unreported = json_array() };
-	err = ask_cluster(&r, with_vms);
+	err = ask_cluster(&r, with_vms, prompt);
 	if (!err)
 		add_volumes(&r);
 	list_running(&r);
@@ -355,12 +364,25 @@ static enum csv_err read_all(struct csv_call *c, const char *only, bool with_vms
 
 enum csv_err csv_inventory_read(struct csv_call *c, const char *only, struct csv_inventory *inv)
 {
-	return read_all(c, only, true, inv);
+	return read_all(c, only, true, !only, inv);
 }
 
 enum csv_err csv_inventory_read_volumes(struct csv_call *c, struct csv_inventory *inv)
 {
-	return read_all(c, NULL, false, inv);
+	return read_all(c, NULL, false, false, inv);
+}
+
+enum csv_err csv_inventory_read_prompt_volumes(struct csv_call *c, struct csv_inventory *inv)
+{
+	return read_all(c, NULL, false, true, inv);
+}
+
+const json_t *csv_inventory_find_offline(const struct csv_inventory *inv, const char *path)
+{
+	for (size_t i = 0; i < json_array_size(inv->offline); i++)
+		if (csv_path_is_below(path, csv_json_text(json_array_get(inv->offline, i), "dir")))
+			return json_array_get(inv->offline, i);
+	return NULL;
 }
 
 void csv_inventory_free(struct csv_inventory *inv)

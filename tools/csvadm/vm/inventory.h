@@ -22,13 +22,18 @@ struct csv_inventory {
 	json_t *unreported; /* names of the members that did not list their VMs */
 	bool has_unleased;  /* a VM runs, but its node reports no lease for it */
 	bool alone;         /* csvlockd does not run, so no other node was asked */
+	bool cut_off;       /* and yet a cluster's volume is mounted */
 };
 
 /* Fills *inv. With `only`, VMs of other names are left out. The caller frees *inv, also after an error. */
 enum csv_err csv_inventory_read(struct csv_call *c, const char *only, struct csv_inventory *inv);
 /* The same without the VMs. */
 enum csv_err csv_inventory_read_volumes(struct csv_call *c, struct csv_inventory *inv);
+/* The same, but a volume that waits for another node counts as offline. */
+enum csv_err csv_inventory_read_prompt_volumes(struct csv_call *c, struct csv_inventory *inv);
 void csv_inventory_free(struct csv_inventory *inv);
+/* The row of `offline` that an absolute path lies on, or NULL. */
+const json_t *csv_inventory_find_offline(const struct csv_inventory *inv, const char *path);
 
 /* Whether a vm move of this VM to this row of `volumes` has not finished. */
 bool csv_inventory_moves_to(const json_t *volume, const char *name);

@@ -7,6 +7,7 @@
 
 #include "lib/base/try.h"
 #include "lib/text/json.h"
+#include "tools/csvadm/vm/autostart_mark.h"
 #include "tools/csvadm/vm/copies.h"
 #include "tools/csvadm/vm/delete.h"
 #include "tools/csvadm/vm/ha.h"
@@ -157,8 +158,11 @@ static enum csv_err move(struct csv_call *c, json_t *request)
 	TRY(ask(c, "move", request, ""));
 	moved = c->result;
 	c->result = NULL;
-	if (!access(csv_json_text(moved, "old_definition"), F_OK))
+	if (!access(csv_json_text(moved, "old_definition"), F_OK)) {
+		csv_autostart_copy(c, vm.name, csv_json_text(moved, "old_definition"),
+				   csv_json_text(moved, "definition"));
 		err = csv_vm_delete_files(c, csv_json_text(moved, "old_definition"), vm.name);
+	}
 	if (!err) {
 		for (size_t i = 0; i < json_array_size(json_object_get(moved, "record")); i++)
 			unlink(json_string_value(json_array_get(json_object_get(moved, "record"), i)));

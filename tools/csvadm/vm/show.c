@@ -12,6 +12,7 @@
 #include "lib/vm/vmfile.h"
 #include "tools/csvadm/node/facts.h"
 #include "tools/csvadm/node/query.h"
+#include "tools/csvadm/vm/autostart_mark.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/guests.h"
 #include "tools/csvadm/vm/inventory.h"
@@ -133,6 +134,8 @@ enum csv_err csv_cmd_vm_list(struct csv_call *c)
 	if (!err) {
 		warn_of_gaps(c, &inv);
 		add_guests(c, &inv);
+		for (size_t i = 0; i < json_array_size(inv.vms); i++)
+			csv_autostart_describe(&inv, json_array_get(inv.vms, i));
 		c->result = json_pack("{sO}", "vms", inv.vms);
 	}
 	csv_inventory_free(&inv);
@@ -161,6 +164,16 @@ json_t *csv_vm_state_json(struct csv_call *c, const struct csv_vm_target *vm)
 	return out;
 }
 
+static void add_autostart(const struct csv_call *c, json_t *row)
+{
+	struct csv_call quiet = *c;
+	struct csv_inventory inv;
+
+	csv_inventory_read_volumes(&quiet, &inv);
+	csv_autostart_describe(&inv, row);
+	csv_inventory_free(&inv);
+}
+
 enum csv_err csv_cmd_vm_show(struct csv_call *c)
 {
 	struct csv_vm_target vm;
@@ -183,6 +196,7 @@ enum csv_err csv_cmd_vm_show(struct csv_call *c)
 	csv_why_init(&why);
 	if (*vm.definition && csv_vm_describe(vm.definition, c->result, &why))
 		csv_warning(c, "%s", why.text);
+	add_autostart(c, c->result);
 	csv_why_init(&why);
 	if (*vm.moves_to)
 		csv_warning(c, CSV_MOVE_UNFINISHED "; " CSV_MOVE_HINT, vm.name, vm.moves_to);

@@ -11,6 +11,7 @@
 #include "vm/running.h"
 #include "tools/csvadm/node/child.h"
 #include "tools/csvadm/output/text.h"
+#include "tools/csvadm/vm/autostart_mark.h"
 #include "tools/csvadm/vm/definition.h"
 #include "tools/csvadm/vm/ha.h"
 #include "tools/csvadm/vm/release.h"
@@ -187,6 +188,8 @@ enum csv_err csv_cmd_vm_start(struct csv_call *c)
 	repeat_warning(c, &launcher);
 	if (managed)
 		csv_ha_running(c, vm.name, vm.self);
+	if (!csv_ha_is_caller())
+		csv_autostart_change(c, vm.name, vm.definition, CSV_AUTOSTART_ON);
 	snprintf(vm.state, sizeof(vm.state), "running");
 	snprintf(vm.node, sizeof(vm.node), "%s", vm.self);
 	vm.here = true;

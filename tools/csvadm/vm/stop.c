@@ -8,6 +8,7 @@
  *    With --force, cancel a migration that the VM has left unfinished.
  * 4. Wait for the watcher, which may still be marking a disk that a mirror has replaced.
  * 5. Tell Pacemaker, so that it does not restart a highly available VM.
+ * 6. Suspend the VM's autostart.
  */
 #include <fcntl.h>
 #include <poll.h>
@@ -24,6 +25,8 @@
 #include "lib/vm/vmfile.h"
 #include "vm/running.h"
 #include "lib/base/thread.h"
+#include "migrate/source/driver.h"
+#include "tools/csvadm/vm/autostart_mark.h"
 #include "tools/csvadm/vm/guests.h"
 #include "tools/csvadm/vm/ha.h"
 #include "tools/csvadm/vm/qemu.h"
@@ -50,6 +53,7 @@ struct options {
 struct job {
 	const struct options *options;
 	char name[NAME_MAX + 1];
+	char definition[4096]; /* from which it runs here; empty: not known */
 	pthread_t thread;
 	int hold; /* csv_ha_hold() */
 	bool has_thread, forced, ended;
@@ -201,6 +205,16 @@ static void init_job(struct csv_call *c, struct job *job, const struct options *
 	*job = (struct job){ .options = options, .hold = csv_ha_hold(c, name) };
 	snprintf(job->name, sizeof(job->name), "%s", name);
 	csv_why_init(&job->why);
+	if (csv_vm_is_launched(c->run_dir, name))
+		csv_migrate_definition(&(struct csv_migrate_opts){ .vm = name, .run_dir = c->run_dir }, job->definition,
+				       NULL);
+}
+
+/* Only an administrator's stop counts. csvfs-vms.service sets the variable. */
+static void suspend_autostart(struct csv_call *c, const char *name, const char *definition)
+{
+	if (!getenv("CSV_NODE_SHUTDOWN") && !csv_ha_is_caller())
+		csv_autostart_change(c, name, definition, CSV_AUTOSTART_SUSPENDED);
 }
 
 static json_t *result_of(const struct job *job)
@@ -249,6 +263,9 @@ static enum csv_err stop_all(struct csv_call *c, const struct options *options)
 		if (job->why.err && !c->why.err)
 			c->why = job->why;
 	}
+	for (struct job *job = jobs; job < jobs + count; job++)
+		if (job->ended)
+			suspend_autostart(c, job->name, job->definition);
 	c->result = json_pack("{so}", "vms", list);
 	json_decref(names);
 	free(jobs);
@@ -296,9 +313,11 @@ static enum csv_err stop_one(struct csv_call *c, const struct options *options, 
 	if (!err)
 		err = csv_ha_stopped(c, vm.name, true, &c->why);
 	csv_ha_release(job.hold);
-	if (!err)
-		c->result = result_of(&job);
-	return err;
+	if (err)
+		return err;
+	suspend_autostart(c, vm.name, *job.definition ? job.definition : vm.definition);
+	c->result = result_of(&job);
+	return CSV_OK;
 }
 
 enum csv_err csv_cmd_vm_stop(struct csv_call *c)
