@@ -36,3 +36,7 @@ def test_vm_of_an_old_node_and_tls(start_cluster, tmp_path):
     assert n3.adm("handoff", "status")["handoffs"][-1]["uri"].startswith("tls:")
     guest.assert_runs_on(n3)
     guest.stop_and_check()
+
+    n2.adm("vm", "create", "spare", "--size", "1M", "--accel", "tcg")
+    assert "release 0.4.0 on n1" in n2.adm("vm", "autostart", "enable", "spare", code=1)["error"]["message"]
+    assert "n1 runs a release before 0.4.0" in n2.run(["csvadm", "vm", "delete", "spare", "--yes"]).stderr
