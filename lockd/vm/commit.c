@@ -29,6 +29,8 @@
 #define SETTLE_NS (3 * CSV_WATCHDOG_BEAT_MS * CSV_NS_PER_MS)
 /* A destination that sends the same report this often has finished opening its disks. */
 #define REPEATS_MAX 6u
+/* libvirt gives the destination the source's own XML, so a missing disk more likely means that QEMU starts slowly. */
+#define FETCHED_REPEATS_MAX 24u
 /*
  * libvirt ends the source's QEMU of a suspended guest without waiting for the commit.  A commit that gave up then would
  * strand the only copy of the guest, so it outlasts the longest freeze of the volume.
@@ -254,7 +256,7 @@ static void follow_as_source(struct csv_daemon *d, const struct csv_handoff *h, 
 	}
 	due = is_due(d, h, t);
 	if ((due || unattended) && lacks_files(d, h, t, due, why)) {
-		if (t->repeats >= REPEATS_MAX ||
+		if (t->repeats >= (!due && csv_ho_is_fetched(h->plan.uri) ? FETCHED_REPEATS_MAX : REPEATS_MAX) ||
 		    (t->report->whole && csv_machine_writes_on(d->machine, &h->plan, h->plan.dst.nodeid)))
 			refuse(d, h, t, why);
 		return;

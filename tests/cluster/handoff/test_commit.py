@@ -2,6 +2,7 @@
 """The commit comes when QEMU has inactivated its images, by every route, and no fault around it loses the VM."""
 import errno
 import json
+import time
 from contextlib import ExitStack
 
 import pytest
@@ -123,6 +124,23 @@ def test_commit_fails_when_the_guest_has_arrived(cluster, web1):  # noqa: F811
     assert (code, done["outcome"]) == (KEPT, "kept") and "time" in err, (code, done, err)
     goes_on(held.n1)
     assert not qemus(held.n2)
+
+
+def test_destination_may_open_its_disks_slowly(cluster, place):
+    """On a busy node, seconds pass between two disks of a starting QEMU. One that is never opened ends the handoff."""
+    n1, n2, _ = cluster.nodes
+    paths = [f"{place}/d0.raw", f"{place}/d1.raw"]
+    with Agent(n1, vm="web1") as source:
+        for path in paths:
+            source.open(path, path, "O_RDWR|O_CREAT")
+            source.ofd_lock(path, "r", WRITES, 1)
+        n2.run([BIN / "csv-handoff", "fetch", "--vm", "web1", *paths])
+        with Agent(n2, vm="web1", incoming=True) as there:
+            began = time.monotonic()
+            there.open("d0", paths[0], "O_RDWR")
+            wait_until("the decision", lambda: last_handoff(n2)["outcome"] == "kept", 60, every=0.5)
+            assert time.monotonic() - began > 8
+            assert "d1.raw, but the destination has not opened" in last_handoff(n2)["reason"]
 
 
 def test_source_dies_between_unlock_and_commit(cluster, place):
