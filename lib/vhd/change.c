@@ -3,7 +3,7 @@
  * Changes to the size and to the parent.  Each starts from a settled file and ends by dropping the head, so that the
  * next call reads what the file really holds, whether the change succeeded or not.
  */
-#include "lib/vhd/impl.h"
+#include "lib/vhd/vhd1.h"
 
 static enum csv_err start(struct csv_vhd *d, const struct csv_vhd_id *id, struct csv_why *why)
 {
@@ -77,6 +77,29 @@ enum csv_err csv_vhd_grow(struct csv_vhd *d, uint64_t size, struct csv_why *why)
 	return err;
 }
 
+static enum csv_err tidy(struct csv_vhd *d, struct csv_why *why)
+{
+	bool accepts;
+
+	TRY(vhd1_xen_accepts(d, &accepts, why));
+	if (accepts)
+		return CSV_OK;
+	TRY(start(d, NULL, why));
+	return finish(d, vhd1_xen_reorder(d, why), why);
+}
+
+enum csv_err csv_vhd_tidy(struct csv_vhd *d, struct csv_why *why)
+{
+	enum csv_err err;
+
+	if (!vhd1_is_xen(d))
+		return CSV_OK;
+	TRY(vhd_enter(d, true, why));
+	err = tidy(d, why);
+	vhd_leave(d);
+	return err;
+}
+
 /* The disk keeps its identity, so its own children stay valid. */
 enum csv_err vhd_set_link(struct csv_vhd *d, const struct csv_vhd_link *link, struct csv_why *why)
 {
@@ -118,7 +141,9 @@ enum csv_err csv_vhd_set_parent(struct csv_vhd *d, struct csv_vhd *parent, const
 	TRY(csv_vhd_info(parent, 0, &info, why));
 	link.id = info.id;
 	TRY(vhd_enter(d, true, why));
+	if (vhd1_is_xen(d)) /* vhd-util check needs each path to lead to the parent, also on another host. */
+		*link.absolute = '\0';
 	err = set_parent(d, &info, &link, force, why);
 	vhd_leave(d);
-	return err;
+	return err ? err : csv_vhd_tidy(d, why);
 }

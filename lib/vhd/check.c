@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "lib/base/bug.h"
-#include "lib/vhd/impl.h"
+#include "lib/vhd/vhd1.h"
 
 #define PIECE (256 * KIB)
 #define ERRORS_SHOWN 100u
@@ -207,6 +207,7 @@ static void add_note(struct csv_vhd_report *r, const char *text)
 static enum csv_err check(struct csv_vhd *d, struct csv_vhd_report *r, struct csv_why *why)
 {
 	struct scan s = { .d = d, .report = r };
+	bool xen_accepts = true;
 	char text[100];
 
 	if (d->h.bad_copy) {
@@ -219,6 +220,10 @@ static enum csv_err check(struct csv_vhd *d, struct csv_vhd_report *r, struct cs
 		TRY(scan(&s, false, why));
 	else
 		s.used_bytes = d->h.size;
+	if (!r->errors)
+		TRY(vhd1_xen_accepts(d, &xen_accepts, why));
+	if (!xen_accepts)
+		add_note(r, "Xen's vhd-util check refuses the file until you run csvadm vhd compact");
 	r->unused_bytes = d->h.end - MIN(s.used_bytes, d->h.end);
 	if (r->unused_bytes >= MAX(d->h.block_size, MIB)) {
 		snprintf(text, sizeof(text), "%" PRIu64 " bytes of the file are unused", r->unused_bytes);

@@ -2,7 +2,7 @@
 /* Copies between disks: convert and compact. */
 #include <stdlib.h>
 
-#include "lib/vhd/impl.h"
+#include "lib/vhd/vhd1.h"
 
 #define PIECE (4 * MIB)
 #define ZERO_GRAIN (64 * KIB) /* shorter runs of zeros are written as data */
@@ -144,7 +144,8 @@ static enum csv_err compact(struct csv_vhd *d, struct csv_vhd *out, const struct
 	vhd_leave(d);
 	TRY(err);
 	TRY(copy(d, out, true, p, why));
-	return vhd_settle(out, why);
+	TRY(vhd_settle(out, why));
+	return vhd1_batmap_rebuild(out, why);
 }
 
 enum csv_err csv_vhd_compact(struct csv_vhd *d, struct csv_vhd_file *out, const struct csv_vhd_progress *p,

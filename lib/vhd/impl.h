@@ -64,6 +64,10 @@ struct vhd_head {
 		uint8_t footer[VHD_SECTOR], header[2 * VHD_SECTOR];
 		uint32_t bitmap_len; /* in front of each block */
 		uint64_t paths_end;  /* of the room that is reserved for the parent's paths */
+
+		bool needs_batmap;	    /* Xen looks for one */
+		uint64_t map_len;	    /* bytes; 0 if the file has no batmap */
+		uint8_t batmap[VHD_SECTOR]; /* its header */
 	} vhd;
 	struct {
 		uint8_t header[VHD_PAGE]; /* the current one */
@@ -279,6 +283,8 @@ enum csv_err vhd_read_scattered(struct csv_vhd *d, uint8_t *buf, uint8_t *scratc
 enum csv_err vhd_claim(struct csv_vhd *d, uint64_t len, uint64_t *off, struct csv_why *why);
 /* Gives a block a place if it has none.  What the disk reads does not change. */
 enum csv_err vhd_block_allocate(struct csv_vhd *d, uint64_t block, struct csv_why *why);
+/* Copies a block of a VHD to a new place.  The old one is free after the next commit.  See csv_vhd_tidy(). */
+enum csv_err vhd_block_move(struct csv_vhd *d, uint64_t block, const struct vhd_block *old, struct csv_why *why);
 /* Cuts the file at h.next.  A VHDX log must be empty. */
 enum csv_err vhd_trim(struct csv_vhd *d, struct csv_why *why);
 /*

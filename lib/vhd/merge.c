@@ -508,5 +508,6 @@ enum csv_err csv_vhd_merge(struct csv_vhd *d, const struct csv_vhd_progress *p, 
 	if (!err)
 		err = csv_vhd_merge_finish(d, why);
 	ended = csv_vhd_merge_end(d, err ? NULL : why);
-	return err ? err : ended;
+	TRY(err ? err : ended);
+	return csv_vhd_tidy(d->parent, why);
 }

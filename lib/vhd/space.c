@@ -6,6 +6,7 @@
  */
 #include <stdlib.h>
 
+#include "lib/base/log.h"
 #include "lib/vhd/impl.h"
 
 #define RESERVE_BYTES (256 * MIB)
@@ -144,6 +145,23 @@ enum csv_err vhd_block_allocate(struct csv_vhd *d, uint64_t block, struct csv_wh
 	err = allocate(d, block, why);
 	pthread_mutex_unlock(&d->allocating);
 	return err;
+}
+
+enum csv_err vhd_block_move(struct csv_vhd *d, uint64_t block, const struct vhd_block *old, struct csv_why *why)
+{
+	uint64_t lead = d->h.vhd.bitmap_len, len = lead + d->h.block_size, off;
+	uint8_t page[VHD_PAGE];
+
+	CSV_ASSERT(d->format == CSV_VHD_VHD && d->writing);
+	TRY(find_room(d, len, lead, 1, &off, why));
+	d->h.next = off + len;
+	for (uint64_t at = 0, n = lead; at < len; at += n, n = MIN(len - at, VHD_PAGE)) {
+		CSV_ASSERT(n <= sizeof(page));
+		TRY(vhd_pread(d, page, n, old->bitmap + at, why));
+		if (!all_zero(page, n))
+			TRY(vhd_pwrite(d, page, n, off + at, why));
+	}
+	return vhd_entry_set(d, block, off / VHD_SECTOR, why);
 }
 
 enum csv_err vhd_trim(struct csv_vhd *d, struct csv_why *why)

@@ -321,6 +321,12 @@ enum csv_err csv_vhd_check(struct csv_vhd *d, unsigned layer, struct csv_vhd_rep
 enum csv_err csv_vhd_grow(struct csv_vhd *d, uint64_t size, struct csv_why *why);
 
 /*
+ * Puts the headers of a VHD that Xen has made before its blocks again, and leaves other disks alone.  It may move blocks,
+ * so no guest may use the disk.  Call it after csv_vhd_grow(); csv_vhd_set_parent() and csv_vhd_merge() do so themselves.
+ */
+enum csv_err csv_vhd_tidy(struct csv_vhd *d, struct csv_why *why);
+
+/*
  * Records another parent in a differencing disk that was opened for writing without a finder.  It fails with
  * CSV_IDENTITY if `parent` is not the recorded disk, unless `force` is set, and with CSV_INVAL if `parent` is or depends
  * on `d`.  A crash leaves the old record or the new one.  The paths are as in csv_vhd_spec.

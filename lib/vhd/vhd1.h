@@ -54,5 +54,23 @@ uint32_t vhd1_checksum(const uint8_t *p, size_t len, size_t field);
 enum csv_err vhd1_read_footer(struct csv_vhd *d, uint64_t file_size, uint8_t footer[VHD_SECTOR], uint64_t *off,
 			      struct csv_why *why);
 enum csv_err vhd1_load(struct csv_vhd *d, uint64_t file_size, struct csv_why *why);
+/* Writes the dynamic header at `off`, and then makes both footers point to it. */
+enum csv_err vhd1_switch_header(struct csv_vhd *d, uint64_t off, struct csv_why *why);
+
+/* ---- vhd1_xen.c: only vhd1_xen_reorder() needs a VHD of Xen, and the others do nothing for another disk ---- */
+
+bool vhd1_is_xen(const struct csv_vhd *d);
+/* The bytes that must follow a table of so many entries. */
+uint64_t vhd1_batmap_len(const struct csv_vhd *d, uint64_t entries);
+/* The last step of loading. */
+enum csv_err vhd1_batmap_load(struct csv_vhd *d, struct csv_why *why);
+/* Follows vhd_table_extend(), with the table's new place and length. */
+enum csv_err vhd1_batmap_extend(struct csv_vhd *d, uint64_t table_off, uint64_t entries, struct csv_why *why);
+/* Marks all full blocks of a settled file that the engine has created. */
+enum csv_err vhd1_batmap_rebuild(struct csv_vhd *d, struct csv_why *why);
+/* Whether the file has its batmap, and all its headers before the first block. */
+enum csv_err vhd1_xen_accepts(struct csv_vhd *d, bool *accepts, struct csv_why *why);
+/* Makes that true.  The caller drops the head afterwards. */
+enum csv_err vhd1_xen_reorder(struct csv_vhd *d, struct csv_why *why);
 
 #endif

@@ -155,7 +155,9 @@ static enum csv_err load_header(struct csv_vhd *d, struct csv_why *why)
 	if (h->table_off % VHD_SECTOR)
 		return vhd_damaged(d, why, "the block table is not at the start of a sector");
 	TRY(vhd_add_area(d, h->table_off, h->table_len, "block table", why));
-	return h->type == CSV_VHD_DIFFERENCING ? load_link(d, why) : CSV_OK;
+	if (h->type == CSV_VHD_DIFFERENCING)
+		TRY(load_link(d, why));
+	return vhd1_batmap_load(d, why);
 }
 
 enum csv_err vhd1_load(struct csv_vhd *d, uint64_t file_size, struct csv_why *why)

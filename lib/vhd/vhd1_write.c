@@ -26,10 +26,13 @@ static void put_geometry(uint8_t *p, uint64_t size)
 	p[3] = (uint8_t)per_track;
 }
 
-/* For most other creators QEMU takes the size from the geometry, which is rounded down. */
-static void put_size(uint8_t *footer, uint64_t size)
+/* For most creators other than these two, QEMU takes the size from the geometry, which is rounded down. */
+static void put_size(struct csv_vhd *d, uint64_t size)
 {
-	put_tag(footer + FOOTER_CREATOR, "win ");
+	uint8_t *footer = d->h.vhd.footer;
+
+	if (!vhd1_is_xen(d))
+		put_tag(footer + FOOTER_CREATOR, "win ");
 	put_be64(footer + FOOTER_SIZE, size);
 	put_geometry(footer + FOOTER_GEOMETRY, size);
 }
@@ -86,11 +89,17 @@ static enum csv_err write_link(struct csv_vhd *d, const struct csv_vhd_link *lin
 	return write_locator(d, locators + LOCATOR_SIZE, "W2ku", link->absolute, off + LOCATOR_ROOM, why);
 }
 
+/* Xen may have made the table longer than the disk needs, so that it can grow in place. */
+static uint64_t entries_for(const struct csv_vhd *d, uint64_t size)
+{
+	return MAX(vhd_blocks(d, size), vhd1_is_xen(d) ? get_be32(d->h.vhd.header + DYNAMIC_ENTRIES) : 0);
+}
+
 static enum csv_err create_dynamic(struct csv_vhd *d, struct csv_why *why)
 {
 	struct vhd_head *h = &d->h;
 	uint8_t *header = h->vhd.header;
-	uint64_t size = h->size, entries = vhd_blocks(d, size), table_off = VHD_SECTOR + VHD1_HEADER_LEN;
+	uint64_t entries = entries_for(d, h->size), table_off = VHD_SECTOR + VHD1_HEADER_LEN;
 
 	put_tag(header, VHD1_HEADER_TAG);
 	put_be64(header + DYNAMIC_NEXT_OFF, UINT64_MAX);
@@ -99,8 +108,10 @@ static enum csv_err create_dynamic(struct csv_vhd *d, struct csv_why *why)
 	put_be32(header + DYNAMIC_ENTRIES, entries);
 	put_be32(header + DYNAMIC_BLOCK_SIZE, h->block_size);
 	h->size = 0; /* every entry is new */
-	TRY(vhd_table_extend(d, size, table_off, 0, why));
-	h->end = table_off + align_up(entries * 4, VHD_SECTOR);
+	h->vhd.map_len = 0;
+	TRY(vhd_table_extend(d, entries * h->block_size, table_off, 0, why));
+	TRY(vhd1_batmap_extend(d, table_off, entries, why));
+	h->end = table_off + align_up(entries * 4, VHD_SECTOR) + vhd1_batmap_len(d, entries);
 	if (h->type == CSV_VHD_DIFFERENCING) {
 		TRY(write_link(d, &h->link, h->end, why));
 		h->end += 2 * LOCATOR_ROOM;
@@ -108,9 +119,10 @@ static enum csv_err create_dynamic(struct csv_vhd *d, struct csv_why *why)
 	return write_header_at(d, VHD_SECTOR, why);
 }
 
-static void fill_footer(struct vhd_head *h)
+static void fill_footer(struct csv_vhd *d)
 {
 	static const uint32_t types[] = { VHD1_FIXED, VHD1_DYNAMIC, VHD1_DIFFERENCING };
+	struct vhd_head *h = &d->h;
 	struct csv_env *env = csv_env_system();
 	uint8_t *footer = h->vhd.footer;
 	uint32_t nsec;
@@ -124,7 +136,7 @@ static void fill_footer(struct vhd_head *h)
 	put_be32(footer + FOOTER_CREATOR_VERSION, VHD1_VERSION);
 	put_tag(footer + FOOTER_CREATOR_OS, "Wi2k");
 	put_be64(footer + FOOTER_ORIGINAL_SIZE, h->size);
-	put_size(footer, h->size);
+	put_size(d, h->size);
 	put_be32(footer + FOOTER_TYPE, types[h->type]);
 	memcpy(footer + FOOTER_ID, &h->id, sizeof(h->id));
 }
@@ -134,7 +146,7 @@ static enum csv_err create(struct csv_vhd *d, struct csv_why *why)
 	struct vhd_head *h = &d->h;
 
 	if (!has_tag(h->vhd.footer, VHD1_FOOTER_TAG))
-		fill_footer(h);
+		fill_footer(d);
 	put_be64(h->vhd.footer + FOOTER_HEADER_OFF, h->block_size ? VHD_SECTOR : UINT64_MAX);
 	if (h->block_size) {
 		TRY(create_dynamic(d, why));
@@ -188,11 +200,12 @@ static enum csv_err make_room_fixed(struct csv_vhd *d, uint64_t size, struct csv
 /* All fields that change lie in the header's first sector. */
 static enum csv_err make_room_dynamic(struct csv_vhd *d, uint64_t size, struct csv_why *why)
 {
-	uint64_t entries = vhd_blocks(d, size), table_off = d->h.table_off;
+	uint64_t entries = entries_for(d, size), table_off = d->h.table_off;
 
 	if (entries * 4 > d->h.table_len)
-		TRY(vhd_claim(d, align_up(entries * 4, VHD_SECTOR), &table_off, why));
+		TRY(vhd_claim(d, align_up(entries * 4, VHD_SECTOR) + vhd1_batmap_len(d, entries), &table_off, why));
 	TRY(vhd_table_extend(d, size, table_off, 0, why));
+	TRY(vhd1_batmap_extend(d, table_off, entries, why));
 	TRY(vhd_sync(d, why));
 	put_be64(d->h.vhd.header + DYNAMIC_TABLE_OFF, table_off);
 	put_be32(d->h.vhd.header + DYNAMIC_ENTRIES, entries);
@@ -202,11 +215,11 @@ static enum csv_err make_room_dynamic(struct csv_vhd *d, uint64_t size, struct c
 static enum csv_err grow(struct csv_vhd *d, uint64_t size, struct csv_why *why)
 {
 	TRY(d->h.block_size ? make_room_dynamic(d, size, why) : make_room_fixed(d, size, why));
-	put_size(d->h.vhd.footer, size);
+	put_size(d, size);
 	return write_footers(d, why);
 }
 
-static enum csv_err switch_header(struct csv_vhd *d, uint64_t off, struct csv_why *why)
+enum csv_err vhd1_switch_header(struct csv_vhd *d, uint64_t off, struct csv_why *why)
 {
 	TRY(write_header_at(d, off, why));
 	put_be64(d->h.vhd.footer + FOOTER_HEADER_OFF, off);
@@ -224,8 +237,8 @@ static enum csv_err set_link(struct csv_vhd *d, const struct csv_vhd_link *link,
 	TRY(vhd_claim(d, VHD1_HEADER_LEN + 2 * LOCATOR_ROOM, &off, why));
 	put_be32(d->h.vhd.header + DYNAMIC_PARENT_TIME, 0); /* as Windows 10 writes it */
 	TRY(write_link(d, link, off + VHD1_HEADER_LEN, why));
-	TRY(switch_header(d, off, why));
-	return switch_header(d, home, why);
+	TRY(vhd1_switch_header(d, off, why));
+	return vhd1_switch_header(d, home, why);
 }
 
 const struct vhd_driver vhd1_driver = { vhd1_load, create, begin, commit, grow, set_link };

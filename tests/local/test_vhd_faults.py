@@ -172,10 +172,10 @@ def test_a_full_volume(mnt, suffix):
 
 # ---- killed ----
 
-def kills(folder, rng, *words):
+def kills(folder, rng, *words, every=None):
     """Runs the command from the same start again and again, and ends it before a system call that changes something.
 
-    It takes the first and the last call of each kind, and a few others.
+    It takes the first and the last call of each kind, and a few others. Of the kind `every` it takes all.
     """
     start = {path: path.read_bytes() for path in folder.iterdir()}
 
@@ -190,6 +190,7 @@ def kills(folder, rng, *words):
     counts = collections.Counter(re.findall(r"^(\w+)\(", trace, re.M))
     points = {(call, number) for call, count in counts.items() for number in (1, count)}
     points |= {(call, rng.randint(1, counts[call])) for call in rng.choices(sorted(counts.elements()), k=3)}
+    points |= {(every, number + 1) for number in range(counts[every])}
     for call, number in sorted(points):
         print(f"killed at {call} number {number}")
         reset()

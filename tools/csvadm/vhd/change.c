@@ -57,8 +57,12 @@ static enum csv_err grow(struct csv_call *c, struct csv_chain *chain, const stru
 	err = csv_children_refuse(c, chain, 0);
 	if (!err)
 		err = vm ? grow_running(c, chain, vm, size) : csv_vhd_grow(chain->disk, size, &c->why);
+	if (!err && !vm)
+		err = csv_vhd_tidy(chain->disk, &c->why);
 	if (!err)
 		csv_recipe_warn_size(c, chain->top.format, size);
+	if (!err && vm && chain->top.block_size && !strcmp(chain->top.creator, "tap"))
+		csv_warning(c, "stop the VM and run csvadm vhd compact before you take this disk back to Xen");
 	if (!err && chain->top.format == CSV_VHD_VHD && chain->top.type == CSV_VHD_DIFFERENCING)
 		csv_warning(c, "Windows refuses a differencing VHD that is larger than its parent; merge it, or delete "
 			       "the checkpoints, before you take it there");
