@@ -112,7 +112,8 @@ def test_libvirt_starts_the_domain_at_once(nodes, hosts, export):  # noqa: F811
     made = csvadm(one.node, *IMPORT, folder, "--libvirt", "--bridge", "vmbr0")
     try:
         assert "already has a domain" in refused(one.node, BUSY, *IMPORT, folder, "--libvirt", "--name", "other")
-        assert "libvirt domain web-1" in refused(two.node, BUSY, *IMPORT, folder, "--name", "other")
+        for manager in [], ["--libvirt"]:
+            assert "libvirt domain web-1" in refused(two.node, BUSY, *IMPORT, folder, "--name", "other", *manager)
         one.virsh("start", "web-1")
         one.migrate("web-1", two)
         xml = ElementTree.fromstring(two.virsh("dumpxml", "web-1").stdout)

@@ -128,7 +128,7 @@ static void warn_of_later_changes(struct csv_call *c, struct csv_vm_resolver *r)
 
 /* ---- other VMs ---- */
 
-/* A domain may be imported again, because libvirt runs only one with a UUID. */
+/* A domain may be imported again, as on another node. Under another name it would be a second VM on the same disk. */
 static enum csv_err check_record(struct csv_call *c, const struct csv_vm_request *request, const char *path,
 				 const char *volume)
 {
@@ -139,7 +139,8 @@ static enum csv_err check_record(struct csv_call *c, const struct csv_vm_request
 	if (!record)
 		return csv_fail(&c->why, csv_err_from_errno(errno), "", "cannot read who uses %.150s: %m", path);
 	if (json_object_get(record, "domain") &&
-	    !(request->for_libvirt && csv_json_is(record, "domain_uuid", request->uuid)))
+	    !(request->for_libvirt && csv_json_is(record, "domain_uuid", request->uuid) &&
+	      csv_json_is(record, "domain", request->name)))
 		return csv_fail(&c->why, CSV_BUSY,
 				"if no domain uses it any more, run setfattr -x " CSV_XATTR_OWNER " on the file",
 				"%.150s is a disk of the libvirt domain %.63s", path, csv_json_text(record, "domain"));
