@@ -13,6 +13,7 @@
 #include "tools/csvadm/vhd/children.h"
 #include "tools/csvadm/vhd/describe.h"
 #include "tools/csvadm/vhd/format.h"
+#include "tools/csvadm/vhd/hold.h"
 #include "tools/csvadm/vhd/recipe.h"
 #include "tools/csvadm/vhd/share.h"
 #include "tools/csvadm/volume/image.h"
@@ -46,6 +47,19 @@ static enum csv_err parse_create(struct csv_call *c, struct csv_recipe *recipe, 
 	return err ? err : csv_vhd_spec_check(spec, &c->why);
 }
 
+/* A user who can write the folder may have put something else in the place of the file that mknod(2) has made. */
+static int hold_new_file(const char *path)
+{
+	int held = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+	struct stat st;
+
+	if (held < 0 ||
+	    (!fstat(held, &st) && S_ISREG(st.st_mode) && st.st_uid == geteuid() && st.st_nlink == 1 && !st.st_size))
+		return held;
+	close(held);
+	return -1;
+}
+
 /*
  * An empty file that is an image, whatever its name: the flag decides whether its writers exclude each other. Negative:
  * *err says why not, and nothing is there.  Made by mknod(2), because a file that was opened is open for a moment after
@@ -55,7 +69,8 @@ static int make_image(struct csv_call *c, const char *path, enum csv_err *err)
 {
 	struct csv_ioctl_image image;
 	struct csv_why unused;
-	int fd = -1;
+	char handle[32];
+	int held, fd = -1;
 
 	csv_why_init(&unused);
 	*err = csv_image_ask(path, CSV_IMAGE_INFO, &image, &unused);
@@ -68,12 +83,20 @@ static int make_image(struct csv_call *c, const char *path, enum csv_err *err)
 				strerror(errno));
 		return -1;
 	}
+	held = hold_new_file(path);
+	if (held < 0) {
+		*err = csv_fail(&c->why, CSV_BUSY, "check who can write the folder",
+				"another program has just replaced the new file");
+		return -1;
+	}
 	*err = csv_image_ask(path, CSV_IMAGE_MARK, &image, &c->why);
 	if (!*err) {
-		fd = open(path, O_RDWR | O_CLOEXEC);
+		snprintf(handle, sizeof(handle), "/proc/self/fd/%d", held);
+		fd = open(handle, O_RDWR | O_CLOEXEC);
 		if (fd < 0)
 			*err = csv_fail(&c->why, csv_err_from_errno(errno), "", "%s", strerror(errno));
 	}
+	close(held);
 	if (*err)
 		unlink(path);
 	return fd;
@@ -106,12 +129,18 @@ enum csv_err csv_cmd_vhd_create(struct csv_call *c)
 	uint64_t start = csv_mono_ns();
 	bool shared = false;
 	enum csv_err err = parse_create(c, &recipe, &shared);
+	char inside[PATH_MAX];
+	int folder = -1;
 	double elapsed;
 
 	if (!err)
-		err = create(c, c->what, &recipe.spec);
+		err = csv_hold_folder(c->what, &folder, inside, &c->why);
+	if (!err)
+		err = create(c, inside, &recipe.spec);
 	if (!err && shared)
-		err = csv_share(c->what, &c->why);
+		err = csv_share(inside, &c->why);
+	if (folder >= 0)
+		close(folder);
 	csv_chain_close(&recipe.parent, err, NULL);
 	if (err)
 		return err;

@@ -174,10 +174,16 @@ enum csv_err csv_chain_open(struct csv_chain *chain, const char *path, enum csv_
 
 	if (err)
 		return err;
-	err = flags & CSV_CHAIN_PEEK
-		  ? csv_guard_peek(chain->path, &f, why)
-		  : csv_guard_open(chain->path, flags & (CSV_CHAIN_WRITE | CSV_CHAIN_MERGE), &f, why);
-	return err ? err : attach(chain, f, format, flags, why);
+	/* The given path may begin at a descriptor in /proc, and then no rename can redirect it, unlike the real path.
+	 */
+	err = flags & CSV_CHAIN_PEEK ? csv_guard_peek(path, &f, why)
+				     : csv_guard_open(path, flags & (CSV_CHAIN_WRITE | CSV_CHAIN_MERGE), &f, why);
+	if (err)
+		return err;
+	if (flags & CSV_CHAIN_PEEK || csv_guard_is_named(chain->path, csv_vhd_file_fd(f)))
+		return attach(chain, f, format, flags, why);
+	f->ops->close(f);
+	return csv_fail(why, CSV_BUSY, "try again", "another program has just renamed the file or a folder above it");
 }
 
 enum csv_err csv_chain_open_container(struct csv_chain *chain, const char *path, unsigned flags, struct csv_why *why)

@@ -15,6 +15,7 @@
 #include "csv/disk.h"
 #include "lib/base/files.h"
 #include "tools/csvadm/vhd/chain.h"
+#include "tools/csvadm/vhd/hold.h"
 
 static enum csv_err fail_errno(struct csv_why *why, const char *action)
 {
@@ -44,7 +45,7 @@ static bool choose_temporary(const struct csv_draft *draft, char name[PATH_MAX])
 
 	uuid_generate_random(id);
 	uuid_unparse_lower(id, random);
-	csv_chain_folder(draft->path, folder);
+	csv_chain_folder(draft->inside, folder);
 	errno = ENAMETOOLONG;
 	return snprintf(name, PATH_MAX, "%s/.csvadm-%.8s.part", folder, random) < PATH_MAX;
 }
@@ -57,9 +58,11 @@ enum csv_err csv_draft_open(struct csv_draft *draft, const char *path, struct cs
 
 	*draft = (struct csv_draft){ 0 };
 	err = csv_draft_path(path, draft->path, why);
+	if (!err)
+		err = csv_hold_folder(path, &draft->folder, draft->inside, why);
 	if (err)
 		return err;
-	csv_chain_folder(draft->path, name);
+	csv_chain_folder(draft->inside, name);
 	fd = open(name, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
 	/* NFS, SMB and FUSE before Linux 6.1 have no files without a name. */
 	if (fd < 0 && errno == EOPNOTSUPP && choose_temporary(draft, name)) {
@@ -91,11 +94,11 @@ enum csv_err csv_draft_publish(struct csv_draft *draft, struct csv_why *why)
 	if (fsync(csv_vhd_file_fd(draft->file)))
 		return fail_errno(why, "write the new file");
 	/* Some filesystems have no links, and others cannot rename without replacing. */
-	if (*draft->temporary && !renameat2(AT_FDCWD, draft->temporary, AT_FDCWD, draft->path, RENAME_NOREPLACE))
+	if (*draft->temporary && !renameat2(AT_FDCWD, draft->temporary, AT_FDCWD, draft->inside, RENAME_NOREPLACE))
 		*draft->temporary = 0;
-	else if (link_as(draft, draft->path))
+	else if (link_as(draft, draft->inside))
 		return fail_errno(why, "name the new file");
-	return csv_draft_sync_name(draft->path, why);
+	return csv_draft_sync_name(draft->inside, why);
 }
 
 /* Gives `to` the value that `from` has, or lacks, of each attribute that the file `listed` has. */
@@ -159,17 +162,17 @@ enum csv_err csv_draft_replace(struct csv_draft *draft, int old, struct csv_why 
 		return fail_errno(why, "give the new file the owner and attributes of the old one");
 	if (fsync(fd))
 		return fail_errno(why, "write the new file");
-	if (lstat(draft->path, &named) || named.st_dev != st.st_dev || named.st_ino != st.st_ino)
+	if (lstat(draft->inside, &named) || named.st_dev != st.st_dev || named.st_ino != st.st_ino)
 		return csv_fail(why, CSV_BUSY, "try again", "another program has renamed or replaced the file");
 	if (!*draft->temporary) {
 		if (!choose_temporary(draft, name) || link_as(draft, name))
 			return fail_errno(why, "name the new file");
 		memcpy(draft->temporary, name, sizeof(name));
 	}
-	if (rename(draft->temporary, draft->path))
+	if (rename(draft->temporary, draft->inside))
 		return fail_errno(why, "replace the file");
 	*draft->temporary = 0;
-	return csv_draft_sync_name(draft->path, why);
+	return csv_draft_sync_name(draft->inside, why);
 }
 
 void csv_draft_close(struct csv_draft *draft)
@@ -178,6 +181,8 @@ void csv_draft_close(struct csv_draft *draft)
 		draft->file->ops->close(draft->file);
 	if (*draft->temporary)
 		unlink(draft->temporary);
+	if (*draft->inside)
+		close(draft->folder);
 	draft->file = NULL;
-	*draft->temporary = 0;
+	*draft->temporary = *draft->inside = 0;
 }

@@ -10,7 +10,9 @@
 struct csv_draft {
 	struct csv_vhd_file *file; /* NULL if there is no draft */
 	char path[PATH_MAX];	   /* the name that it will get; its folder is absolute and has no symbolic links */
-	char temporary[PATH_MAX];  /* its name until then; empty if it has none */
+	char inside[PATH_MAX];	   /* the same name through `folder`; empty while that is not open */
+	char temporary[PATH_MAX];  /* its name until then, also through `folder`; empty if it has none */
+	int folder;
 };
 
 /* Resolves the folder of a file that need not exist. */

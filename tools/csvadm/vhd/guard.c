@@ -11,6 +11,7 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
 #include <sys/stat.h>
@@ -18,7 +19,9 @@
 
 #include "csv/disk.h"
 #include "lib/base/clock.h"
+#include "lib/base/try.h"
 #include "lib/vm/image.h"
+#include "tools/csvadm/vhd/hold.h"
 
 enum { USES_READ = 100, USES_WRITE = 101, USES_RESIZE = 103, DENIES_WRITE = 201, DENIES_RESIZE = 203 };
 
@@ -112,8 +115,9 @@ static enum csv_err hold(const char *path, bool write, int *held, struct csv_why
 {
 	struct stat st;
 
-	*held = open(path, O_PATH | O_CLOEXEC);
-	if (*held < 0)
+	if (write)
+		TRY(csv_hold(path, held, why));
+	else if ((*held = open(path, O_PATH | O_CLOEXEC)) < 0)
 		return fail_errno(why);
 	if (!fstat(*held, &st) && (S_ISREG(st.st_mode) || (S_ISBLK(st.st_mode) && !write)))
 		return CSV_OK;
@@ -137,8 +141,10 @@ enum csv_err csv_guard_peek(const char *path, struct csv_vhd_file **f, struct cs
 static enum csv_err fail_busy(const char *path, struct csv_why *why)
 {
 	struct csv_ioctl_image image;
+	char real[PATH_MAX];
 
-	if (!csv_image_ask(path, CSV_IMAGE_INFO, &image, NULL) && has_writer(&image) && *image.lease_vm)
+	if (realpath(path, real) && !csv_image_ask(real, CSV_IMAGE_INFO, &image, NULL) && has_writer(&image) &&
+	    *image.lease_vm)
 		return csv_fail(why, CSV_BUSY, "stop that first", "the disk is in use by %.63s on %.63s",
 				image.lease_vm, image.lease_node);
 	return csv_fail(why, CSV_BUSY, "stop that first", "the disk is in use by a VM or another program");
@@ -153,8 +159,7 @@ enum csv_err csv_guard_refuse_shared(int fd, struct csv_why *why)
 	return csv_fail(why, CSV_INVAL, "stop its VMs, and run csvadm vhd unshare first", "the disk is shared");
 }
 
-/* `vhd compact` may have put a new file in its place, or `vhd merge` may have removed it, before the lock was free. */
-static bool still_named(const char *path, int fd)
+bool csv_guard_is_named(const char *path, int fd)
 {
 	struct stat named, opened;
 
@@ -189,7 +194,8 @@ enum csv_err csv_guard_open(const char *path, bool write, struct csv_vhd_file **
 	close(held);
 	if (err)
 		return err;
-	if (!still_named(path, fd))
+	/* `vhd compact` may have replaced the file, or `vhd merge` may have removed it, before the lock was free. */
+	if (!csv_guard_is_named(path, fd))
 		err = csv_fail(why, CSV_BUSY, "try again", "another program has just replaced or removed the file");
 	else if (write)
 		err = csv_guard_refuse_shared(fd, why);

@@ -22,6 +22,7 @@
 #include "tools/csvadm/vhd/describe.h"
 #include "tools/csvadm/vhd/draft.h"
 #include "tools/csvadm/vhd/guard.h"
+#include "tools/csvadm/vhd/hold.h"
 #include "tools/csvadm/vhd/meter.h"
 #include "tools/csvadm/vhd/recipe.h"
 
@@ -29,6 +30,8 @@ struct merge {
 	struct csv_call *c;
 	struct csv_chain chain;
 	char parent_path[PATH_MAX];
+	int folder;				      /* of the disk, or -1 */
+	char inside[PATH_MAX];			      /* the disk's name through `folder` */
 	struct csv_vhd_file *disk_file, *parent_file; /* keep both locked after the chain is closed */
 	struct csv_chain *children;
 	size_t nchildren;
@@ -82,7 +85,9 @@ static enum csv_err prepare(struct merge *m)
 	if (m->chain.top.type != CSV_VHD_DIFFERENCING)
 		return csv_fail(why, CSV_INVAL, "give the differencing disk", "a %s disk has no parent",
 				csv_vhd_type_name(m->chain.top.type));
-	err = csv_vhd_info(m->chain.disk, 1, &parent, why);
+	err = csv_hold_folder(m->chain.path, &m->folder, m->inside, why);
+	if (!err)
+		err = csv_vhd_info(m->chain.disk, 1, &parent, why);
 	if (err)
 		return err;
 	if (!realpath(parent.path, m->parent_path))
@@ -197,8 +202,8 @@ static enum csv_err move_children(struct merge *m)
 
 static enum csv_err remove_disk(struct merge *m)
 {
-	if (!unlink(m->chain.path))
-		return csv_draft_sync_name(m->chain.path, &m->c->why);
+	if (!unlink(m->inside))
+		return csv_draft_sync_name(m->inside, &m->c->why);
 	if (errno == ENOENT) /* csvfs itself removes a kept parent when its last child has moved. */
 		return CSV_OK;
 	return csv_fail(&m->c->why, csv_err_from_errno(errno), "remove it yourself",
@@ -211,6 +216,8 @@ static void release(struct merge *m)
 	for (size_t i = 0; i < m->nchildren; i++)
 		csv_chain_close(&m->children[i], CSV_OK, NULL);
 	free(m->children);
+	if (m->folder >= 0)
+		close(m->folder);
 	if (m->disk_file)
 		m->disk_file->ops->close(m->disk_file);
 	if (m->parent_file)
@@ -219,7 +226,7 @@ static void release(struct merge *m)
 
 enum csv_err csv_cmd_vhd_merge(struct csv_call *c)
 {
-	struct merge m = { .c = c };
+	struct merge m = { .c = c, .folder = -1 };
 	enum csv_err err;
 
 	c->what = c->argv[1];

@@ -22,6 +22,7 @@
 #include "tools/csvadm/vhd/draft.h"
 #include "tools/csvadm/vhd/format.h"
 #include "tools/csvadm/vhd/guard.h"
+#include "tools/csvadm/vhd/hold.h"
 #include "tools/csvadm/vhd/meter.h"
 #include "tools/csvadm/volume/clones.h"
 
@@ -152,7 +153,17 @@ static bool is_ready(const char *path, const struct csv_ioctl_image *image)
 
 static enum csv_err resolve(const char *path, char real[PATH_MAX], struct csv_ioctl_image *image, struct csv_why *why)
 {
-	return realpath(path, real) ? csv_image_ask(real, CSV_IMAGE_INFO, image, why) : fail_errno(why);
+	int held;
+	enum csv_err err = csv_hold(path, &held, why);
+
+	if (err)
+		return err;
+	if (!realpath(path, real))
+		err = fail_errno(why);
+	else if (!csv_guard_is_named(real, held))
+		err = csv_fail(why, CSV_BUSY, "try again", "another program has just replaced the file");
+	close(held);
+	return err ? err : csv_image_ask(real, CSV_IMAGE_INFO, image, why);
 }
 
 enum csv_err csv_share(const char *path, struct csv_why *why)
