@@ -6,7 +6,6 @@ problem   the one error that ends an import
 storage   reads a .vmcx or .vmrs file
 xmlfile   reads the .xml file of Windows Server 2012 R2 and earlier
 packer    turns Packer's short form of that file into Hyper-V's
-regular   opens a file that may be a FIFO or a device
 machine   turns the keys of either into hardware
 notes     the settings that are not carried over
 names     writes the VM's name in ASCII

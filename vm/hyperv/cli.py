@@ -9,6 +9,8 @@ import json
 import re
 from pathlib import Path
 
+from launch.errors import LaunchError
+
 from . import disks, files, libvirt, machine, notes
 from .machine import Machine
 from .names import plain_name
@@ -81,6 +83,8 @@ def answer(words: list[str], programs: Path) -> dict[str, object]:
     except Problem as problem:
         return {"error": {"code": CODES[problem.kind], "message": str(problem), "hint": problem.hint},
                 "warnings": list(problem.details)}
+    except LaunchError as error:  # from open_regular()
+        return {"error": {"code": CODES["invalid"], "message": str(error), "hint": "copy the file itself from Hyper-V"}}
     except OSError as error:
         return {"error": {"code": "noent" if isinstance(error, FileNotFoundError) else "io",
                           "message": f"cannot read {error.filename or words[1]}: {error.strerror}", "hint": ""}}

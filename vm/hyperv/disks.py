@@ -11,11 +11,13 @@ import struct
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
+from launch.directory import open_regular
+from launch.errors import LaunchError
+
 from . import files, machine
 from .boot import Drive
 from .files import below
 from .problem import Problem
-from .regular import open_regular
 
 EXPORTED = "virtual hard disks"  # where an export puts all disks, wherever they were
 DISK_FOLDERS = ((), (EXPORTED,), ("disks",), ("vhd",), ("vhds",), ("vhdx",))
@@ -44,7 +46,7 @@ def folders_above(path: Path) -> list[Path]:
 @functools.cache
 def disks_of(configuration: Path, changed_ns: int) -> list[list[str]]:
     """The Windows paths of another VM's disks."""
-    with contextlib.suppress(Problem, OSError):
+    with contextlib.suppress(Problem, LaunchError, OSError):
         return [parts_of(drive.path) for drive in machine.interpret(files.read(configuration)).drives]
     return []
 

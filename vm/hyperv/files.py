@@ -6,10 +6,12 @@ import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from launch.directory import open_regular
+from launch.errors import LaunchError
+
 from . import packer, storage, xmlfile
 from .machine import Configuration
 from .problem import Problem
-from .regular import open_regular
 
 CONFIGURATIONS = "virtual machines"  # the folder that Hyper-V keeps them in
 CHECKPOINTS = "snapshots"
@@ -48,7 +50,7 @@ def read(path: Path) -> Configuration:
 
 def title_of(path: Path) -> str:
     """The name of the VM, or "" if the file is not a sound configuration."""
-    with contextlib.suppress(Problem, OSError):
+    with contextlib.suppress(Problem, LaunchError, OSError):
         return read(path).text("properties/name")
     return ""
 
@@ -132,6 +134,6 @@ def has_saved_memory(configuration: Path, config: Configuration) -> bool:
     if below(configuration.parent, [stem, f"{stem}.vsv"]) or config.text("savedstate/type"):
         return True
     for path in below(configuration.parent, [f"{stem}.vmrs"]):
-        with contextlib.suppress(Problem, OSError), open_regular(path) as file:
+        with contextlib.suppress(Problem, LaunchError, OSError), open_regular(path) as file:
             return any(key.startswith("savedstate/savedvm/") for key in storage.read(file, path.name))
     return False

@@ -22,6 +22,11 @@ def regular(entry: Entry) -> Entry:
     return entry
 
 
+def open_regular(path: Path) -> BinaryIO:
+    """It follows links. Opening a FIFO would wait, and opening a device can have an effect, so the type comes first."""
+    return open(regular(Entry(None, str(path), str(path))).handle, "rb")
+
+
 def read(entry: Entry, limit: int) -> bytes:
     """The limit also holds for a file that grows meanwhile."""
     if regular(entry).status.st_size <= limit:

@@ -70,6 +70,15 @@ def lacks_lease(directory: Entry, name: str, where: str, operation: int = IMAGE_
     return state is not None and not state.image
 
 
+def is_reserved(entry: Entry) -> bool | None:
+    """Whether fallocate has reserved the file's space. None: csvfs cannot tell."""
+    asked = bytearray(EXTENTS_HEAD.pack(EXTENTS_SPACE, 0).ljust(EXTENTS_BYTES, b"\0"))
+    with contextlib.suppress(OSError), open(entry.handle, "rb") as file:
+        fcntl.ioctl(file, IOC_EXTENTS, asked)
+        return bool(EXTENTS_HEAD.unpack_from(asked)[1] != SPACE_THIN)
+    return None
+
+
 def is_thin(entry: Entry, disk_bytes: int) -> bool:
     """Whether a raw or qcow2 file may give space back. If csvfs cannot tell, it may not.
 
@@ -79,12 +88,7 @@ def is_thin(entry: Entry, disk_bytes: int) -> bool:
     with contextlib.suppress(OSError):
         os.getxattr(entry.handle, XATTR_THIN)
         return True
-    if entry.status.st_blocks * 512 >= disk_bytes:
-        return False
-    asked = bytearray(EXTENTS_HEAD.pack(EXTENTS_SPACE, 0).ljust(EXTENTS_BYTES, b"\0"))
-    with contextlib.suppress(OSError), open(entry.handle, "rb") as file:
-        fcntl.ioctl(file, IOC_EXTENTS, asked)
-    return bool(EXTENTS_HEAD.unpack_from(asked)[1] == SPACE_THIN)
+    return entry.status.st_blocks * 512 < disk_bytes and is_reserved(entry) is False
 
 
 def check_direct(file: File) -> None:

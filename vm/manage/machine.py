@@ -1,16 +1,14 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """An existing VM: its files, and its checkpoints."""
 import contextlib
-import fcntl
 import hashlib
 import os
 import stat
-import struct
 from dataclasses import dataclass, field
 from pathlib import Path
 from xml.etree import ElementTree
 
-from launch import definition, directory, files, headers, resolver, stale
+from launch import definition, directory, files, headers, images, resolver, stale
 from launch.containers import VIEW_SUFFIX
 from launch.definition import Definition, Layer
 from launch.directory import Directory
@@ -34,14 +32,6 @@ def rights_of(entry: Entry) -> Json:
         acl = os.getxattr(entry.handle, ACL)
     return {"uid": entry.status.st_uid, "gid": entry.status.st_gid, "mode": entry.status.st_mode & 0o3777,
             "acl": acl.hex()}
-
-
-def is_reserved(entry: Entry) -> bool:
-    request = bytearray(struct.pack("<QI", 0, headers.EXTENTS_SPACE).ljust(headers.EXTENTS_BYTES, b"\0"))
-    with contextlib.suppress(OSError), open(entry.handle, "rb") as file:
-        fcntl.ioctl(file, headers.IOC_EXTENTS, request)
-        return bool(struct.unpack_from("<12xI", request)[0] != headers.SPACE_THIN)
-    return False
 
 
 @dataclass
@@ -201,7 +191,7 @@ class Machine:
 def hold(name: str, place: list[str], kind: str, entry: Entry, root: Path, **more: object) -> Held:
     part = Part(name, place, kind, os.path.relpath(entry.path, root), str(root), rights_of(entry),
                 **more)  # type: ignore[arg-type]
-    part.reserved = kind == "disk" and is_reserved(entry)
+    part.reserved = kind == "disk" and bool(images.is_reserved(entry))
     return Held(part, entry)
 
 
