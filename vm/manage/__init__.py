@@ -11,6 +11,8 @@ transfer  reads, writes and verifies disks through qemu-nbd
 folder    the folder of a new VM
 rewrite   the definition of a new VM
 archive   the folder that holds a VM's backups
+layers    reads a disk from a backup
+owners    who owns a restored VM
 damage    finds and records damage in a backup
 brake     slows a guest that outwrites a move
 backup, restore, clone, move, mirror   the commands; mirror is the part of a move that a running QEMU does

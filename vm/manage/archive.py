@@ -18,6 +18,7 @@ from launch.directory import Directory
 from launch.errors import LaunchError
 from launch.files import Entry
 
+from . import owners
 from .context import Failure, Json
 from .machine import Part
 
@@ -53,15 +54,18 @@ def reading(path: Path) -> Iterator[None]:
         raise Failure("io", f"{path}: {error.strerror}") from error
 
 
-def read_file(folder: Directory, name: str, limit: int) -> bytes:
+def read_file(folder: Directory, name: str, limit: int, writers: set[int]) -> bytes:
+    """Adds those who can change the file to `writers`."""
     with reading(folder.path / name):
-        return directory.read(folder.follow(name), limit)
+        entry = folder.follow(name)
+        writers |= owners.writers(entry)
+        return directory.read(entry, limit)
 
 
-def read_json(folder: Directory, name: str) -> Json:
+def read_json(folder: Directory, name: str, writers: set[int]) -> Json:
     path = folder.path / name
     try:
-        value: Json = json.loads(read_file(folder, name, JSON_BYTES))
+        value: Json = json.loads(read_file(folder, name, JSON_BYTES, writers))
         if value.pop("crc32") != checksum(value):
             raise damaged(path)
     except (ValueError, KeyError, TypeError, AttributeError):
@@ -75,18 +79,27 @@ def name_of(number: int) -> str:
     return f"{number:04}"
 
 
+def backing_name(link: Json, disk: str) -> str:
+    """How the next image of a chain names this one."""
+    return f"../{link['backup']}/{disk}.qcow2"
+
+
 def numbers(folder: Directory) -> list[int]:
     return sorted(int(name) for name in folder.names() if re.fullmatch("[0-9]{4,9}", name))
 
 
 class Backup:
-    """The manifest's "disks" has for each disk its size, its chain, and the checkpoint's file that it was read from."""
+    """The manifest's "disks" has for each disk its size, its chain, and the checkpoint's file that it was read from.
+
+    writers: the users other than root who can change what has been read so far.
+    """
 
     def __init__(self, series: Directory, name: str) -> None:
         self.series, self.path = series, series.path / name
         with reading(self.path):
             self.folder = Directory(series.follow(name))
-        self.manifest = read_json(self.folder, MANIFEST)
+        self.writers = owners.writers(self.folder.entry)
+        self.manifest = read_json(self.folder, MANIFEST, self.writers)
         self.parts = [Part(**part) for part in self.manifest["parts"]]
         names = [*self.manifest["files"], *self.manifest["disks"], *(part.file_name("x") for part in self.parts),
                  *(link["backup"] for disk in self.manifest["disks"].values() for link in disk["chain"])]
@@ -94,7 +107,7 @@ class Backup:
             raise damaged(self.path / MANIFEST)
 
     def read(self, name: str) -> bytes:
-        data = read_file(self.folder, name, FILE_BYTES)
+        data = read_file(self.folder, name, FILE_BYTES, self.writers)
         if zlib.crc32(data) != self.manifest["files"][name]:
             raise damaged(self.path / name)
         return data
@@ -102,20 +115,28 @@ class Backup:
     def sums(self, disk: str) -> "array.array[int]":
         return array.array("I", self.read(f"{disk}.crc32"))
 
-    def check_chain(self, disk: str, uncache: bool = False) -> None:
-        """The images that the disk needs must have their sizes. uncache: the page cache would hide damage."""
+    def check_chain(self, disk: str, uncache: bool = False) -> list[tuple[Entry, str]]:
+        """The images that the disk needs must have their sizes. uncache: the page cache would hide damage.
+
+        Returns each image with the name of its backing file, the oldest first.
+        """
         chain, name = self.manifest["disks"][disk]["chain"], f"{disk}.qcow2"
+        images, backing = [], ""
         for link in chain:
             image: Entry | None = None
             with contextlib.suppress(OSError, LaunchError):
                 folder = self.folder if link is chain[-1] else Directory(self.series.follow(link["backup"]))
                 image = directory.regular(folder.follow(name))
+                self.writers |= owners.writers(folder.entry) | owners.writers(image)
             if not image or image.status.st_size != link["bytes"]:
                 raise damaged((self.path if link is chain[-1] else self.series.path / link["backup"]) / name,
                               "is missing or has another size, and this backup needs it")
             if uncache:
                 with contextlib.suppress(OSError), open(image.handle, "rb") as file:
                     os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            images.append((image, backing))
+            backing = backing_name(link, disk)
+        return images
 
 
 def open_series(held: Directory, vm: str) -> str:
@@ -132,7 +153,7 @@ def open_series(held: Directory, vm: str) -> str:
         raise Failure("busy", f"another backup is being written to {folder}", "wait for it") from None
     if not held.has(SERIES):
         write_json(held, SERIES, {"vm": vm, "series": os.urandom(8).hex()})
-    series = read_json(held, SERIES)
+    series = read_json(held, SERIES, set())
     if series["vm"] != vm:
         raise Failure("inval", f"{folder} holds the backups of {series['vm']}", "give each VM its own folder")
     return str(series["series"])

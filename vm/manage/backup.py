@@ -84,7 +84,6 @@ class Writer:
 
     def add_disk(self, held: Held) -> None:
         name, path = held.part.name, self.draft.inside / f"{held.part.name}.qcow2"
-        image = Image(path, "qcow2", direct=False)
         state = stamp(self.vm, held)  # before the copy, so that the next backup notices a change during it
         with transfer.serve(held.image(), prefix=self.vm.prefix) as source:
             size = source.get_size()
@@ -97,8 +96,10 @@ class Writer:
                 if failure.code == "intr":
                     raise
                 self.context.warnings.append(f"the backup of {name} is a full one: {failure}")
-            backing = ["-F", "qcow2", "-b", f"../{chain[-1]['backup']}/{path.name}"] if chain else []
+            backing = ["-u", "-F", "qcow2", "-b", archive.backing_name(chain[-1], name)] if chain else []
             run("qemu-img", "create", "-f", "qcow2", *backing, path, str(size))
+            # Only whole clusters are written, so QEMU needs no earlier backup, whose header a user may have changed.
+            image = Image(self.draft.file(path.name), "qcow2", direct=False)
             with transfer.serve(image, writes=True) as target:
                 written, read = transfer.copy(self.context, f"backing up {name}", source, target, changed, sums)
         directory.sync(self.draft.file(path.name))

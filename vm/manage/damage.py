@@ -19,8 +19,8 @@ from launch.headers import XATTR_SERIES
 from . import archive, transfer
 from .archive import Backup
 from .context import Context, Failure
+from .layers import Layer, Layers
 from .machine import Machine
-from .transfer import Image
 
 MARKER = "damaged"  # for the whole backup; followed by .DISK for one disk
 CODES = ("damaged", "io")  # An I/O error may be the volume's, but that costs only one full backup.
@@ -114,12 +114,15 @@ def recording(context: Context, series: Directory, name: str) -> Iterator[None]:
 
 def read_disk(context: Context, backup: Backup, disk: str, target: Any = None) -> None:
     """Checks all that a restore needs of the chain. target: a libnbd handle of an empty disk, which gets the data."""
-    backup.check_chain(disk, uncache=True)
+    images = backup.check_chain(disk, uncache=True)
     size, sums = backup.manifest["disks"][disk]["size"], backup.sums(disk)
     path, ranges = backup.path / f"{disk}.qcow2", transfer.in_use(sums, size)
-    with transfer.serve(Image(path, "qcow2", direct=False)) as source:
+    with contextlib.ExitStack() as files:
+        with archive.reading(path):
+            source = Layers([Layer(image, files.enter_context(open(image.handle, "rb")), size, backing)
+                             for image, backing in reversed(images)], size)
         if not target:
-            ranges = transfer.joined(sorted([*ranges, *transfer.with_data(source, [(0, size)])]), size)
+            ranges = transfer.joined(sorted([*ranges, *source.stored()]), size)
         wrong = transfer.check(context, f"{'restoring' if target else 'checking'} {disk}", source, ranges, sums, target)
     if wrong is not None:
         raise archive.damaged(path, f"or a backing file of it is damaged at the disk's byte {wrong}")

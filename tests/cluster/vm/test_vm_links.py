@@ -1,19 +1,22 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """root clones, moves, backs up and restores a user's VM, while that user puts links and FIFOs in the way."""
 import itertools
+import json
 import os
 import re
 import subprocess
+import zlib
 
 import pytest
 
 from harness.instance import BIN
 from harness.wait import wait_until
 from test_handoff_volumes import SECOND, disks  # noqa: F401
-from vmcommands import INVALID, VMS, create, csvadm, nodes, refused  # noqa: F401
+from vmcommands import INVALID, NOBODY, VMS, create, csvadm, nodes, refused, run  # noqa: F401
 
 pytestmark = pytest.mark.qemu
 DAMAGED, HOME, DEST = 8, f"{VMS}/web1", f"{VMS}/backups"
+ANY_USER = (1 << 31) + NOBODY
 CALLS = "mkdir,mkdirat,chown,lchown,fchownat,rename,renameat"
 NEW_FILES = "..unfinished.json.new ..definition.new web1-disk0.qcow2 web2-disk0.qcow2 disk0.qcow2 .disk0.crc32.new"
 
@@ -117,3 +120,48 @@ def test_the_administrators_links_and_default_acl_count(nodes, private, tmp_path
     n1.run(["sh", "-ec", f"mkdir {DEST}; setfacl -m u:nobody:rwx,d:u:nobody:rwx {DEST}"])
     csvadm(n1, "vm", "backup", "web1", DEST)
     as_user(n1, f"cd {DEST}; cat 0001/* >/dev/null; rm -r 0001")
+
+
+def edit_manifest(backup, change):
+    manifest = json.loads((backup / "manifest.json").read_text())
+    del manifest["crc32"]
+    change(manifest)
+    manifest["crc32"] = zlib.crc32(json.dumps(manifest, sort_keys=True).encode())
+    (backup / "manifest.json").write_text(json.dumps(manifest))
+
+
+def test_a_backup_that_a_user_can_write_gives_nothing_to_root(nodes, private):  # noqa: F811
+    n1 = nodes[0]
+    csvadm(n1, "vm", "backup", "web1", DEST)
+
+    def restore(name):
+        """The owners of the folder and its files, and whether the command has warned."""
+        warned = "others than root can write" in run(n1, 0, "vm", "restore", DEST, "--name", name).stderr
+        home = n1.path(f"{VMS}/{name}")
+        return {path.stat().st_uid for path in (home, *home.iterdir())}, warned
+
+    n1.run(["chown", "-R", "nobody:", DEST])
+    assert restore("own") == ({NOBODY}, False)
+    edit_manifest(n1.path(f"{DEST}/0001"), lambda manifest: manifest["parts"][0]["rights"].update(uid=0, mode=0o4755))
+    assert restore("forged") == ({ANY_USER}, True)
+    assert n1.path(f"{VMS}/forged/forged-disk0.qcow2").stat().st_mode & 0o7777 == 0o600
+    n1.run(["sh", "-ec", f"chown -R root: {DEST}; setfacl -m u:daemon:rw {DEST}/0001/definition.ini"])
+    assert restore("shared") == ({ANY_USER}, True)
+    n1.run(["chown", "root:", VMS])
+    csvadm(n1, "vm", "start", "shared")
+
+
+def test_no_name_in_the_header_of_a_backup_is_followed(nodes, private, tmp_path):  # noqa: F811
+    """Opening the FIFO would hang the command."""
+    n1, dest, fifo, forged = nodes[0], tmp_path / "backup", tmp_path / "fifo", tmp_path / "forged.qcow2"
+    csvadm(n1, "vm", "backup", "web1", dest)
+    image = dest / "0001/disk0.qcow2"
+    sound = image.read_bytes()
+    for options in ["-u", "-F", "raw", "-b", fifo], ["-o", f"data_file={fifo}"]:
+        n1.run(["qemu-img", "create", "-f", "qcow2", *options, forged, "1M"])
+        fifo.unlink(missing_ok=True)
+        os.mkfifo(fifo)
+        image.write_bytes(forged.read_bytes()[:4096] + sound[4096:])
+        csvadm(n1, "vm", "backup", "web1", dest)
+        assert "names another backing file" in refused(n1, DAMAGED, "vm", "restore", dest / "0001", "--name", "web2")
+        fifo.unlink()
