@@ -287,6 +287,10 @@ vm-walk: setup-check
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all guest
 	@WALK_STEPS=$$(($(STEPS) / 2)) WALK_SEED=$(or $(SEED),$$$$) $(PYTEST) -s --basetemp=build/vm-walk tests/cluster/vm/test_vm_walk.py
 
+clumsy-admin: setup-check
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@STEPS=$(STEPS) SEED=$(or $(SEED),1) $(PYTEST) -s --basetemp=build/clumsy-admin $$(find tests/cluster -name test_clumsy_admin.py)
+
 # Who dies, and in the middle of what: every pair of the two, on five nodes of this host. Then a handoff, struck at each of its steps.
 matrix: setup-pytest
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
@@ -414,6 +418,7 @@ help::
 	@echo "make bench-leases the storage step of a migration, csvfs and sanlock side by side; lab-leases: on virtual machines"
 	@echo "make model        random operations on two mounts, each compared with a model: OPS=200000 SEED=n"
 	@echo "make vm-walk      random snapshots, block jobs and migrations of a running VM: STEPS=1000 SEED=n"
+	@echo "make clumsy-admin random commands and mistakes on many VMs: STEPS=1000 SEED=n"
 	@echo "make sim          the simulator, SEEDS=N seeds"
 	@echo "make sim-table    the same, with tables of the states and events that it has met"
 	@echo "make crash        recorded-write crash tests, N=... images"
@@ -423,4 +428,4 @@ help::
 .PHONY: $(SUITES) $(addprefix build-,$(SUITES) product common tests) run-suites release-check lio-demo soak-short lab-soak lab-soak-short
 .PHONY: tests guest sim sim-table crash asan tsan cluster cluster-stop lab-demo lab-bench demo \
         demo-stop matrix lab-matrix model split bench bench-growth bench-locks bench-volumes bench-views bench-redirect bench-failover bench-handoff bench-leases lab-leases fuzz \
-        fuzzers reseed soak vm-walk lab-install
+        fuzzers reseed soak vm-walk clumsy-admin lab-install
