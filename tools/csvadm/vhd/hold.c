@@ -24,7 +24,7 @@ static enum csv_err fail(struct csv_why *why, int error)
 
 static enum csv_err walk_path(struct walk *w, int from, const char *path, int *held);
 
-/* `link` is the entry `name` of `folder`. The links of /proc lead to open files, and only the kernel can follow those. */
+/* `link` is the entry `name` of `folder`. Only the kernel can follow the links of /proc to open files. */
 static enum csv_err follow(struct walk *w, int folder, const char *name, int link, uid_t owner, int *held)
 {
 	char target[PATH_MAX] = "";
@@ -52,11 +52,14 @@ static enum csv_err follow(struct walk *w, int folder, const char *name, int lin
 
 static enum csv_err step(struct walk *w, int folder, const char *name, int *held)
 {
-	int entry = openat(folder, name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+	/* Without O_DIRECTORY, O_PATH triggers no automount. */
+	int entry = openat(folder, name, O_PATH | O_NOFOLLOW | O_CLOEXEC | O_DIRECTORY);
 	struct stat st;
 	enum csv_err err;
 
 	*held = -1;
+	if (entry < 0 && errno == ENOTDIR)
+		entry = openat(folder, name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
 	if (entry < 0)
 		return fail(w->why, errno);
 	if (fstat(entry, &st)) {
