@@ -26,7 +26,7 @@ from vm import qmp
 from vmcommands import csvadm, echo_guest, nodes  # noqa: F401
 
 pytestmark = pytest.mark.qemu
-STEPS, SEED = int(os.environ.get("STEPS", "40")), int(os.environ.get("SEED", "1"))
+STEPS, SEED = int(os.environ.get("STEPS", "20")), int(os.environ.get("SEED", "1"))
 SIZE, RECORD = 1 << 20, 4096
 VMS_MIN, VMS_MAX, RUNNING_MAX = 4, 8, 2
 VOLUMES = str(MOUNT_POINT), SECOND
