@@ -331,8 +331,8 @@ class Walk:
         if vm.node or vm.host or not is_within(vm.disk, home) or home.endswith("/vms") or not self.uses_its_disk(vm):
             return
         has_parent = csvadm(self.node, "vhd", "info", vm.disk)["type"] == "differencing"
-        if self.run("tar", "-PScf", archive, home):
-            self.archives.append((archive, home, Vm(vm.name, vm.definition, vm.disk, vm.content), has_parent))
+        if self.run("tar", "--xattrs", "-PScf", archive, home):
+            self.archives.append((archive, home, copy.copy(vm), has_parent))
 
     def unpack(self, _=None):
         """Into the old place, whatever is there now. The disk may only be refused because its parent has changed."""
@@ -340,7 +340,8 @@ class Walk:
             return
         archive, home, packed, has_parent = self.rng.choice(self.archives[-3:])
         is_clear = self.rng.random() < 0.7 and self.run("rm", "-rf", home, targets=[home])
-        worked = self.run("tar", "-Pxf", archive, targets=[home])
+        attributes = self.rng.choice(("user.*", "*"))
+        worked = self.run("tar", "--xattrs", f"--xattrs-include={attributes}", "-Pxf", archive, targets=[home])
         assert worked or not is_clear
         if worked and (self.read(packed.disk) or not has_parent):
             for vm in [vm for vm in self.vms if vm.disk == packed.disk]:
@@ -449,9 +450,15 @@ class Walk:
         for action in self.create, self.import_vm, self.define_domain:
             self.take(action)
         vm, domain = self.vms[0], self.vms[2]
-        for action in self.pack, self.start_or_stop, self.write, self.backup, self.move_vm, self.write, self.clone:
+        self.checkpoint(vm, "create", "a")
+        for action in self.write, self.pack, self.unpack:
             self.take(action, vm)
-        for action in self.start_or_stop, self.write, self.restore, self.unpack:
+        vm = self.vms[-1]
+        for verb in "revert", "delete":
+            self.checkpoint(vm, verb, "a")
+        for action in self.start_or_stop, self.write, self.backup, self.move_vm, self.write, self.clone:
+            self.take(action, vm)
+        for action in self.start_or_stop, self.write, self.restore:
             self.take(action, domain)
         self.must_succeed = False
 
