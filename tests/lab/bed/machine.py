@@ -62,6 +62,8 @@ class Machine(Node):
         gone = self.dead_reason("qemu")
         wait_until(f"{self.name} to be ready", self.ready, BOOT_S, every=0.1,
                    dead=lambda: gone() and f"{gone()}{tail(self.console)}")
+        # An ARP request from the time when it was off may still be about to fail.
+        wait_until(f"{self.name} to answer", lambda: self.run(["true"], check=False).returncode == 0, BOOT_S, dead=gone)
 
     def ready(self):
         """Whether the agent has come up since power-on."""
