@@ -1,11 +1,15 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "fs/image/immutable.h"
 
+#include <string.h>
+
 #include "csv/relation.h"
 #include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/meta/xattr.h"
 #include "csv/ioctl.h"
+
+#define NO_SIZE "-1" /* no file has it, so a revert refuses the checkpoint */
 
 enum csv_err immutable_check(struct csv_freq *r, struct csv_iref file)
 {
@@ -25,6 +29,23 @@ bool immutable_is_checkpoint(struct csv_freq *r)
 
 	return r->attr.size && !(r->attr.mode & (S_IWUSR | S_IWGRP | S_IWOTH)) &&
 	       csv_xattr_get(&r->ctx, r->attr.ref, CSV_XATTR_SNAPSHOT, NULL, 0, &len) == CSV_OK;
+}
+
+bool immutable_is_whole_checkpoint(struct csv_freq *r)
+{
+	char size[sizeof(NO_SIZE)] = "";
+	size_t len;
+
+	if (!r->attr.size || csv_xattr_get(&r->ctx, r->attr.ref, CSV_XATTR_SNAPSHOT, NULL, 0, &len) != CSV_OK)
+		return false;
+	return csv_xattr_get(&r->ctx, r->attr.ref, CSV_XATTR_SNAPSHOT_SIZE, size, sizeof(size) - 1, &len) != CSV_OK ||
+	       strcmp(size, NO_SIZE) != 0;
+}
+
+enum csv_err immutable_void_checkpoint(struct csv_freq *r)
+{
+	TRY(csv_xattr_set(&r->ctx, r->ref, CSV_XATTR_SNAPSHOT_SIZE, NO_SIZE, strlen(NO_SIZE), 0, &r->tid));
+	return csv_journal_sync_res(&r->m->fs, csv_res(CSV_RES_INODE, r->ref.ino));
 }
 
 enum csv_err immutable_set(struct csv_freq *r, bool immutable)

@@ -13,6 +13,12 @@ enum csv_err immutable_check(struct csv_freq *r, struct csv_iref file);
  * checkpoint whose size is not the recorded one.
  */
 bool immutable_is_checkpoint(struct csv_freq *r);
+/*
+ * For a file with a write bit, in r->attr, that is about to be changed: whether it is a checkpoint's clone that still
+ * counts as whole.  immutable_void_checkpoint() then records durably that it is not.  That needs r->ref EX with a group.
+ */
+bool immutable_is_whole_checkpoint(struct csv_freq *r);
+enum csv_err immutable_void_checkpoint(struct csv_freq *r);
 /* r->ref is held EX with a group.  BUSY: a program has the image open for writing.  NOTSUP: it is no regular file. */
 enum csv_err immutable_set(struct csv_freq *r, bool immutable);
 

@@ -213,6 +213,16 @@ static enum csv_err mark_body(struct csv_freq *r)
 	return FREQ_LATER;
 }
 
+static enum csv_err void_checkpoint_body(struct csv_freq *r)
+{
+	TRY(freq_hold_inode(r, CSV_EX));
+	TRY(freq_hold_ags(r));
+	TRY(freq_missing(r));
+	TRY(immutable_void_checkpoint(r));
+	freq_next(r, open_body);
+	return FREQ_LATER;
+}
+
 enum csv_err open_body(struct csv_freq *r)
 {
 	char vm[CSV_VMNAME_MAX + 1];
@@ -239,6 +249,10 @@ enum csv_err open_body(struct csv_freq *r)
 	if (writes) {
 		TRY(immutable_check(r, r->attr.ref));
 		TRY(r->m->view_ops->check_writer(r));
+	}
+	if (writes && immutable_is_whole_checkpoint(r)) {
+		freq_next(r, void_checkpoint_body);
+		return FREQ_LATER;
 	}
 	if (!r->attr.lease && !r->u.open.marked && disk_is_opened(r)) {
 		freq_next(r, mark_body);

@@ -97,6 +97,8 @@ static enum csv_err setattr(struct csv_freq *r)
 		if (immutable_is_checkpoint(r))
 			return CSV_ACCESS;
 		TRY(r->m->view_ops->check_writer(r));
+		if (immutable_is_whole_checkpoint(r))
+			TRY(immutable_void_checkpoint(r));
 	}
 	if (r->u.set.what & (CSV_SET_UID | CSV_SET_GID))
 		TRY(labels_check_chown(r));

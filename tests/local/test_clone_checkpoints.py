@@ -203,6 +203,24 @@ def test_a_half_copied_checkpoint_replaces_no_disk(place, name, size, of_0_3):
     assert vm.get() == 1
 
 
+@pytest.mark.parametrize("script", ["rsync -I --inplace r.raw r.one.raw",
+                                    "chmod u+w r.one.raw; /usr/bin/python3 -c 'import os; "
+                                    "[os.truncate(\"r.one.raw\", n) for n in (0, os.stat(\"r.raw\").st_size)]'"],
+                         ids=["rsync", "truncate"])
+def test_an_overwritten_checkpoint_replaces_no_disk(place, script):
+    """rsync gives a file that it cannot open a write bit. The bit alone does no harm."""
+    vm = AnyVm(place)
+    vm.do("create", "one")
+    vm.set(2)
+    (place / "a.one.vhdx").chmod(0o600)
+    assert vm.states() == {"one": "ready"}
+    subprocess.run(["sh", "-ec", script], cwd=place, check=True)
+    assert vm.states() == {"one": "damaged"}
+    vm.refused(DAMAGED, "r.one.raw", "revert", "one")
+    assert vm.get() == 2
+    vm.do("delete", "one")
+
+
 COPIES = ["tar --xattrs -Sc old | tar --xattrs -x -C vm --strip-components 1",
           "tar --xattrs --xattrs-include='*' -c old | tar --xattrs --xattrs-include='*' -x -C vm --strip-components 1",
           "cp -a old/. vm", "rsync -aX old/ vm"]

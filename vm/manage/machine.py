@@ -144,7 +144,7 @@ class Machine:
         """The name of each of its files, by the path of the live one."""
         listed = self.checkpoint("list", checkpoint)
         if listed["checkpoints"][0]["state"] == "damaged":
-            raise Failure("damaged", f"a file of the checkpoint {checkpoint} does not have its original size",
+            raise Failure("damaged", f"a file of the checkpoint {checkpoint} is incomplete or was written",
                           "choose another checkpoint")
         if listed["checkpoints"][0]["state"] != "ready":
             raise Failure("inval", f"the checkpoint {checkpoint} is being deleted")

@@ -388,10 +388,7 @@ class Walk:
             ("qemu-img", "create", "-f", "qcow2", target, "1M"), ("qemu-img", "convert", "-f", "raw", source, target),
             ("qemu-img", "resize", "-f", "raw", "--shrink", target, "512k"), ("qemu-img", "check", "-r", "all", target),
             ("qemu-img", "convert", "-n", "-f", "raw", "-O", "raw", source, f"{target}@raw")))
-        if self.run(*words, targets=[target]) and "--inplace" in words:  # rsync gives a checkpoint a write bit.
-            for vm in self.vms:
-                vm.checkpoints = {name: content for name, content in vm.checkpoints.items()
-                                  if target != f".{name}".join(os.path.splitext(vm.disk))}
+        self.run(*words, targets=[target])
 
     def copy_folder(self, _):
         source, target = self.some_folder(), self.some_folder()

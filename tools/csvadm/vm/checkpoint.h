@@ -29,7 +29,7 @@ struct csv_ckpt {
 	int64_t time_ns;	       /* Unix time */
 	uint64_t allocated;	       /* bytes */
 	bool deleting;
-	bool damaged;	 /* a clone: its file does not have the size that it was made with */
+	bool damaged;	 /* a clone: its file was written, or lacks the size that it was made with */
 	bool unfinished; /* a clone: its create has not recorded that all files exist */
 };
 
