@@ -49,6 +49,7 @@ static enum monitor look_for_monitor(struct drive *d)
 
 static const char *const over[] = { "completed", "failed", "cancelled", NULL };
 static const char *const completed[] = { "completed", NULL };
+static const char *const cancelling[] = { "cancelling", NULL };
 static const char *const paused[] = { "pre-switchover", NULL };
 static const char *const switching[] = { "pre-switchover", "device", "active", NULL };
 
@@ -83,6 +84,21 @@ static bool began_again(struct drive *d)
 	return csv_drive_guest_is(d, "running") || csv_drive_guest_is(d, "io-error");
 }
 
+/*
+ * If the cancel comes just as QEMU pauses before the switch-over, its migration thread misses it, and waits for ever with
+ * the guest stopped (QEMU's migration_maybe_pause()).  migrate-continue wakes it, and cannot undo the cancel.
+ */
+static void cancel(struct drive *d, double deadline)
+{
+	csv_qmp_run(d->q, "migrate_cancel", NULL, QMP_MS, NULL, NULL);
+	while (!csv_drive_migration_is(d, over) && csv_mono_ms_exact() < deadline) {
+		poll(NULL, 0, POLL_MS);
+		if (csv_drive_migration_is(d, cancelling) && csv_drive_guest_is(d, "finish-migrate"))
+			csv_qmp_run(d->q, "migrate-continue", json_pack("{s:s}", "state", "cancelling"), QMP_MS, NULL,
+				    NULL);
+	}
+}
+
 /* The disks are the guest's here: it is to go on. False: it does not, and `why` says what is in the way. */
 static bool resume(struct drive *d, struct csv_why *why)
 {
@@ -94,11 +110,8 @@ static bool resume(struct drive *d, struct csv_why *why)
 		csv_fail(why, CSV_IO, "", there == MONITOR_GONE ? "QEMU has ended" : "QEMU's monitor is silent");
 		return false;
 	}
-	if (d->migrating) {
-		csv_qmp_run(d->q, "migrate_cancel", NULL, QMP_MS, NULL, NULL);
-		while (!csv_drive_migration_is(d, over) && csv_mono_ms_exact() < deadline)
-			poll(NULL, 0, POLL_MS);
-	}
+	if (d->migrating)
+		cancel(d, deadline);
 	csv_drive_restore_settings(d);
 	/* The destination's QEMU may hold the images' locks.  It is ended only when we say that the guest is still
 	 * here. */

@@ -77,6 +77,7 @@ static struct {
 	bool passes;	   /* tells of each pass of the copy, one after the other */
 	pthread_t copier;
 	bool events;	/* tells of its migration; else it cannot be made to any more */
+	bool misses_cancel; /* it comes just as QEMU pauses before the switch-over */
 	bool leftovers; /* sends an event and an answer that were meant for its previous client */
 	char log[4096]; /* commands */
 	json_t *parameters, *capabilities;
@@ -183,6 +184,13 @@ static void carry_out(const char *command)
 	} else if (!strcmp(command, "query-migrate") && qemu.looks == qemu.ends_at) {
 		qemu.hopeless = false;
 		copied();
+	} else if (!strcmp(command, "migrate_cancel") && qemu.misses_cancel) {
+		qemu.running = false;
+		qemu.state = "finish-migrate";
+		enter("cancelling");
+	} else if (!strcmp(command, "migrate-continue") && qemu.misses_cancel) {
+		qemu.running = true;
+		enter("cancelled");
 	} else if (!strcmp(command, "migrate-continue")) {
 		enter("completed");
 	} else if (!strcmp(command, "cont")) {
@@ -504,6 +512,12 @@ static void test_never_converges(void **state)
 	stays(csv_migrate);
 }
 
+static void test_qemu_misses_the_cancel(void **state)
+{
+	qemu.misses_cancel = true;
+	stays(csv_migrate);
+}
+
 /* A quick copy: there is always an event to be heard. */
 static void test_never_converges_quickly(void **state)
 {
@@ -539,6 +553,7 @@ int main(void)
 		T(test_passes_still_shrink),
 		T(test_one_long_pass),
 		T(test_never_converges),
+		T(test_qemu_misses_the_cancel),
 		T(test_never_converges_quickly),
 		T(test_never_converges_silently),
 	};
