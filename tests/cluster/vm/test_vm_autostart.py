@@ -1,16 +1,18 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Marked VMs start once after a power cut of the whole cluster. The test runs the commands of the systemd units."""
+import contextlib
 import json
 import re
 import shlex
 import subprocess
+from pathlib import Path
 
 import pytest
 
-from harness import csvfs
+from harness import csvfs, wait_until
 from harness.instance import BIN, MOUNT_POINT, ROOT
 from test_handoff_volumes import disks  # noqa: F401
-from vmcommands import INVALID, VMS, create, csvadm, nodes, refused, run  # noqa: F401
+from vmcommands import BUSY, INVALID, VMS, create, csvadm, nodes, refused, run  # noqa: F401
 
 pytestmark = pytest.mark.qemu
 
@@ -36,6 +38,12 @@ def after_mount(*at_once):
     return outcomes
 
 
+def opens(pid, name):
+    with contextlib.suppress(OSError):
+        return any(fd.readlink().name == name for fd in Path(f"/proc/{pid}/fd").iterdir())
+    return False
+
+
 def marks(node):
     return {vm["name"]: vm["autostart"] for vm in csvadm(node, "vm", "list")["vms"]}
 
@@ -49,6 +57,16 @@ def test_the_mark_stays_with_its_vm(nodes, disks, place, tmp_path):  # noqa: F81
     n1.run(["cp", f"{VMS}/web1/web1.ini", place])
     assert "vms/web1/web1.ini" in refused(n1, INVALID, "vm", "autostart", "enable", f"{place}/web1.ini")
     assert after_mount(n2) == {"web1": ["no power cut"]}
+    with n2.popen(["flock", f"{VMS}/web1/web1.ini", "sh", "-c", "echo; read _; csvadm vm start web1"],
+                  stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as autostart:  # as volume autostart does
+        autostart.stdout.readline()
+        stop = n1.popen(["csvadm", "vm", "stop", "web1", "--force"])
+        wait_until("vm stop to want the lock", lambda: opens(stop.pid, "web1.ini") or stop.poll() is not None, 60)
+        autostart.stdin.write("\n")
+        autostart.stdin.flush()
+        assert stop.wait(120) == BUSY and marks(n1)["web1"] == "suspended"
+    csvadm(n2, "vm", "stop", "web1", "--force")
+    csvadm(n2, "vm", "autostart", "enable", "web1")
     csvadm(n1, "vm", "move", "web1", "--volume", "vol2")
     assert marks(n2) == {"web1": "on", "web2": None}
     assert csvadm(n2, "vm", "show", "web1")["autostart"] == "on"

@@ -4,20 +4,24 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
 #include "csv/attributes.h"
+#include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/try.h"
 #include "lib/text/json.h"
 #include "tools/csvadm/volume/mounts.h"
 
 #define VALUE_MAX 8192
+#define POLL_MS 50
 
 const char *csv_autostart_word(enum csv_autostart state)
 {
@@ -155,6 +159,27 @@ void csv_autostart_describe(const struct csv_inventory *inv, json_t *row)
 	csv_autostart_close(&mark);
 }
 
+/* A node that is starting the VM has the definition locked (autostart.c), and sets the state when it has done so. */
+static enum csv_err suspend(struct csv_call *c, const char *definition, struct csv_autostart_mark *mark)
+{
+	int lock = open(definition, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+	uint64_t deadline = csv_mono_ms() + (uint64_t)c->timeout_ms;
+	enum csv_err err = CSV_OK;
+
+	while (lock >= 0 && !err && flock(lock, LOCK_EX | LOCK_NB) && errno == EWOULDBLOCK) {
+		if (csv_mono_ms() >= deadline)
+			err = csv_fail(&c->why, CSV_BUSY, "", "its definition is locked");
+		poll(NULL, 0, POLL_MS);
+	}
+	if (!err)
+		err = csv_autostart_set(mark, CSV_AUTOSTART_SUSPENDED, &c->why);
+	if (lock >= 0) {
+		flock(lock, LOCK_UN);
+		close(lock);
+	}
+	return err;
+}
+
 bool csv_autostart_change(struct csv_call *c, const char *name, const char *definition, enum csv_autostart state)
 {
 	struct csv_autostart_mark mark = { .folder = -1 };
@@ -172,7 +197,8 @@ bool csv_autostart_change(struct csv_call *c, const char *name, const char *defi
 		err = csv_autostart_open(&inv, name, definition, &mark, &quiet.why);
 	marked = mark.state;
 	if (!err && marked && mark.state != state)
-		err = csv_autostart_set(&mark, state, &quiet.why);
+		err = state == CSV_AUTOSTART_SUSPENDED ? suspend(&quiet, definition, &mark)
+						       : csv_autostart_set(&mark, state, &quiet.why);
 	if (err)
 		csv_warning(c, "if %s has autostart, that is unchanged: %s", name, quiet.why.text);
 	csv_autostart_close(&mark);

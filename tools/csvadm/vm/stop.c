@@ -210,11 +210,11 @@ static void init_job(struct csv_call *c, struct job *job, const struct options *
 				       NULL);
 }
 
-/* Only an administrator's stop counts. csvfs-vms.service sets the variable. */
-static void suspend_autostart(struct csv_call *c, const char *name, const char *definition)
+/* Only an administrator's stop counts. csvfs-vms.service sets the variable. False: the VM has no such mark. */
+static bool suspend_autostart(struct csv_call *c, const char *name, const char *definition)
 {
-	if (!getenv("CSV_NODE_SHUTDOWN") && !csv_ha_is_caller())
-		csv_autostart_change(c, name, definition, CSV_AUTOSTART_SUSPENDED);
+	return !getenv("CSV_NODE_SHUTDOWN") && !csv_ha_is_caller() &&
+	       csv_autostart_change(c, name, definition, CSV_AUTOSTART_SUSPENDED);
 }
 
 static json_t *result_of(const struct job *job)
@@ -315,7 +315,12 @@ static enum csv_err stop_one(struct csv_call *c, const struct options *options, 
 	csv_ha_release(job.hold);
 	if (err)
 		return err;
-	suspend_autostart(c, vm.name, *job.definition ? job.definition : vm.definition);
+	if (suspend_autostart(c, vm.name, *job.definition ? job.definition : vm.definition)) {
+		if (csv_vm_is_launched(c->run_dir, vm.name))
+			return csv_fail(&c->why, CSV_BUSY, "run the command again", "%s was started meanwhile",
+					vm.name);
+		TRY(check_not_elsewhere(c, &vm, 0));
+	}
 	c->result = result_of(&job);
 	return CSV_OK;
 }
