@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvadm vm delete, move and import take all that a VM owns, and nothing that another VM uses."""
+import os
+
 import pytest
 
 import hypervisor
@@ -24,7 +26,8 @@ def make_vm(node, *names):
 def test_the_disk_of_a_domain_that_is_shut_off_stays(nodes, hosts, disks, define, place):  # noqa: F811
     """Only n2 knows the domain that has run and one that has not, and only n1 knows another that has not."""
     n1, n2 = hosts
-    used = ["base.vhd", "defined.vhd", "far.vhd", "plugged.vhd", "pooled.vhd", "ran.vhd", "unmounted.vhd"]
+    used = ["base.vhd", "below.vhd", "defined.vhd", "far.vhd", "plugged.vhd", "pooled.vhd", "ran.vhd",
+            "unmounted.vhd"]
     make_vm(n1.node, *used, "own.vhd")
     n2.node.run(["qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", f"{HOME}/base.vhd@raw", "/run/local.qcow2"])
     local = "<disk type='file'><driver type='qcow2'/><source file='/run/local.qcow2'/><target dev='vdx'/></disk>"
@@ -38,11 +41,13 @@ def test_the_disk_of_a_domain_that_is_shut_off_stays(nodes, hosts, disks, define
     csvadm(n1.node, "vm", "checkpoint", "delete", "web1", "one")
     n1.virsh("define", define("defined", disk="link/defined.vhd@raw"))
     n1.node.run(["sh", "-ec", f"cd {HOME}; cp ran.vhd copy; mv copy ran.vhd"])
-    # The pool is not active, as none is before libvirtd has started. Only n1 can resolve the second path.
+    # The pool is not active, as none is before libvirtd has started. Only n1 can resolve the other paths.
     n2.virsh("pool-define-as", "home", "dir", "--target", HOME)
     n1.node.run(["ln", "-s", HOME, "/run/only-n1"])
     more = ("<disk type='volume'><source pool='home' volume='pooled.vhd'/><target dev='vdx'/></disk>"
-            "<disk type='file'><source file='/run/only-n1/unmounted.vhd@raw'/><target dev='vdy'/></disk>")
+            "<disk type='file'><source file='/run/only-n1/unmounted.vhd@raw'/><target dev='vdy'/></disk>"
+            "<disk type='file'><driver type='qcow2'/><source file='/run/n1.qcow2'/><target dev='vdz'/></disk>")
+    n1.node.run(["qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", f"{HOME}/below.vhd@raw", "/run/n1.qcow2"])
     n2.virsh("define", define("far", disk="link/far.vhd@raw", devices=more))
 
     said = run(n1.node, 0, "vm", "move", "web1", "--volume", "vol2").stderr
@@ -89,6 +94,21 @@ def test_the_disk_of_a_definition_elsewhere_stays_while_that_may_name_it(nodes, 
     csvadm(n1, "vm", "delete", f"{place}/old-news.ini", "--yes")
     assert csvadm(n2, "vm", "delete", "web1", "--yes")["kept"] == [f"{HOME}/lent.vhd", f"{HOME}/mail.vhd"]
     assert sorted(path.name for path in n1.path(HOME).iterdir()) == ["lent.vhd", "mail.vhd"]
+
+
+def test_the_disks_of_a_definition_with_a_typo_stay(nodes):  # noqa: F811
+    n1 = nodes[0]
+    used = ["base.vhd", "key.vhd", "line.vhd", "sign.vhd"]
+    make_vm(n1, *used, "own.vhd")
+    typos = {"line": f"cpus 2\n[disk 0]\npath = {HOME}/line.vhd", "key": "[disk 0]\npth = ../web1/key.vhd@raw",
+             "sign": f"[disk 0]\npath {HOME}/sign.vhd\n# path = {HOME}/own.vhd", "top": "[dsk 0]\npath = top.img"}
+    folders = [f"{os.path.dirname(HOME)}/{name}" for name in typos]
+    for folder, (name, typo) in zip(folders, typos.items()):
+        n1.path(folder).mkdir()
+        n1.path(f"{folder}/{name}.ini").write_text(f"[vm]\nname = {name}\n{typo}\n")
+    n1.run(["qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", f"{HOME}/base.vhd@raw", f"{folders[-1]}/top.img"])
+    assert sorted(csvadm(n1, "vm", "delete", "web1", "--yes")["kept"]) == [f"{HOME}/{name}" for name in used]
+    n1.run(["rm", "-r", *folders])
 
 
 @pytest.mark.parametrize("command", [("delete", "--yes"), ("move", "--volume", "vol2")])

@@ -1,8 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/csvadm/vm/domains.h"
 
-#include <limits.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "lib/base/try.h"
@@ -10,6 +8,7 @@
 #include "tools/csvadm/node/facts.h"
 #include "tools/csvadm/node/query.h"
 #include "tools/csvadm/vm/helper.h"
+#include "tools/csvadm/vm/users.h"
 #include "vm/running.h"
 
 #define OFFLINE_MAX 32
@@ -66,14 +65,13 @@ static enum csv_err record_there(struct csv_call *c, const char *node, const jso
 /* If a volume is full, or not mounted on a domain's node, the name counts as this node resolves it. */
 static void add_paths(const struct csv_inventory *inv, json_t *paths, json_t *users)
 {
-	char real[PATH_MAX];
 	const char *path;
 	json_t *domain;
 
 	json_object_foreach(paths, path, domain)
 	{
-		if (!csv_inventory_find_offline(inv, path) && realpath(path, real) && !json_object_get(users, real))
-			json_object_set_nocheck(users, real, domain);
+		if (!csv_inventory_find_offline(inv, path))
+			csv_vm_add_chain(users, path, domain);
 	}
 }
 

@@ -7,6 +7,8 @@
 
 enum csv_vm_uses { CSV_VM_USES_ANY, CSV_VM_USES_BACKING /* only the backing files of qcow2 images */ };
 
+/* Adds a file that no resolved definition names to the object `users`, with its qcow2 backing files. */
+void csv_vm_add_chain(json_t *users, const char *path, json_t *name);
 /* Adds to the object `users` each such path of one definition, with the value `name`. */
 void csv_vm_add_uses(json_t *users, const char *definition, enum csv_vm_uses uses, json_t *name);
 /*
