@@ -85,8 +85,8 @@ static bool began_again(struct drive *d)
 }
 
 /*
- * If the cancel comes just as QEMU pauses before the switch-over, its migration thread misses it, and waits for ever with
- * the guest stopped (QEMU's migration_maybe_pause()).  migrate-continue wakes it, and cannot undo the cancel.
+ * If the cancel comes just as QEMU pauses before the switch-over, its migration thread misses it, and waits for ever
+ * with the guest stopped (QEMU's migration_maybe_pause()).  migrate-continue wakes it, and cannot undo the cancel.
  */
 static void cancel(struct drive *d, double deadline)
 {

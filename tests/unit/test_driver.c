@@ -76,10 +76,10 @@ static struct {
 	bool hopeless;	   /* the guest changes its memory faster than it is sent */
 	bool passes;	   /* tells of each pass of the copy, one after the other */
 	pthread_t copier;
-	bool events;	/* tells of its migration; else it cannot be made to any more */
+	bool events;	    /* tells of its migration; else it cannot be made to any more */
 	bool misses_cancel; /* it comes just as QEMU pauses before the switch-over */
-	bool leftovers; /* sends an event and an answer that were meant for its previous client */
-	char log[4096]; /* commands */
+	bool leftovers;	    /* sends an event and an answer that were meant for its previous client */
+	char log[4096];	    /* commands */
 	json_t *parameters, *capabilities;
 	json_int_t bandwidth; /* when the copy began */
 	bool auto_converge;   /* the same */

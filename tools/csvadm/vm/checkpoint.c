@@ -220,8 +220,8 @@ static enum csv_err change(struct csv_ckpt_vm *vm, enum csv_ckpt_action action)
 				"the checkpoint %s is being deleted, and no longer holds its state", vm->name);
 	if (action == CSV_CKPT_REVERT && damaged_file(vm, vm->name))
 		return csv_fail(&vm->c->why, CSV_DAMAGED, "copy that file again with cp -a, or delete the checkpoint",
-				"the checkpoint %s is damaged, because %.100s is incomplete or was written",
-				vm->name, damaged_file(vm, vm->name));
+				"the checkpoint %s is damaged, because %.100s is incomplete or was written", vm->name,
+				damaged_file(vm, vm->name));
 	if (!csv_ckpt_is_clone(vm, vm->name) && (has_chain || !vm->has_clones))
 		return csv_ckpt_change_chains(vm, action);
 	return csv_ckpt_change_clones(vm, action);
