@@ -116,7 +116,7 @@ static enum csv_err hold(const char *path, bool write, int *held, struct csv_why
 	struct stat st;
 
 	if (write)
-		TRY(csv_hold(path, held, why));
+		TRY(csv_hold_path(path, held, why));
 	else if ((*held = open(path, O_PATH | O_CLOEXEC)) < 0)
 		return fail_errno(why);
 	if (!fstat(*held, &st) && (S_ISREG(st.st_mode) || (S_ISBLK(st.st_mode) && !write)))

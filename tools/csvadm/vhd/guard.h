@@ -10,7 +10,7 @@
 /*
  * Opens the regular file `path` and protects it until *f is closed. A writer excludes everybody, and a reader excludes
  * writers. BUSY: the file is in use; the message names the VM and its node if the volume knows them. INVAL: a
- * writer has named a shared disk, or has met a symbolic link that csv_hold() refuses.
+ * writer has named a shared disk, or has met a symbolic link that csv_hold_path() refuses.
  */
 enum csv_err csv_guard_open(const char *path, bool write, struct csv_vhd_file **f, struct csv_why *why);
 /* Opens a regular file for reading without protecting it. */

@@ -93,7 +93,7 @@ static enum csv_err walk_path(struct walk *w, int from, const char *path, int *h
 	return err;
 }
 
-enum csv_err csv_hold(const char *path, int *held, struct csv_why *why)
+enum csv_err csv_hold_path(const char *path, int *held, struct csv_why *why)
 {
 	return walk_path(&(struct walk){ .why = why }, AT_FDCWD, path, held);
 }
@@ -107,7 +107,7 @@ enum csv_err csv_hold_folder(const char *path, int *held, char inside[PATH_MAX],
 	*held = -1;
 	if (strlen(name) > NAME_MAX || snprintf(folder, PATH_MAX, "%.*s.", (int)(name - path), path) >= PATH_MAX)
 		return fail(why, ENAMETOOLONG);
-	err = csv_hold(folder, held, why);
+	err = csv_hold_path(folder, held, why);
 	if (!err)
 		snprintf(inside, PATH_MAX, "/proc/self/fd/%d/%s", *held, name);
 	return err;

@@ -13,7 +13,7 @@
 #include "csv/err.h"
 
 /* *held is an O_PATH descriptor, or -1 after a failure. INVAL: the path has a link that does not count. */
-enum csv_err csv_hold(const char *path, int *held, struct csv_why *why);
+enum csv_err csv_hold_path(const char *path, int *held, struct csv_why *why);
 /*
  * The same for the folder of a file that need not exist. `inside` names the file in that very folder until *held is
  * closed, whatever is renamed meanwhile.

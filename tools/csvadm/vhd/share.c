@@ -154,7 +154,7 @@ static bool is_ready(const char *path, const struct csv_ioctl_image *image)
 static enum csv_err resolve(const char *path, char real[PATH_MAX], struct csv_ioctl_image *image, struct csv_why *why)
 {
 	int held;
-	enum csv_err err = csv_hold(path, &held, why);
+	enum csv_err err = csv_hold_path(path, &held, why);
 
 	if (err)
 		return err;
