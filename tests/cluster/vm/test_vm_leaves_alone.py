@@ -68,6 +68,7 @@ def test_a_checkpoint_with_the_name_of_an_earlier_one_is_backed_up(nodes, tmp_pa
     when = os.getxattr(other, "user.csvfs.snapshot").partition(b"/")[0]
     csvadm(n1, "vm", "checkpoint", "delete", "web1", "other")
     os.setxattr(nightly, "user.csvfs.snapshot", when + b"/nightly/web1")
+    os.setxattr(nightly, "user.csvfs.snapshot-size", str(before.st_size).encode())
     os.setxattr(n1.path(disk), "user.csvfs.snapshot.nightly", b"r/" + when)
     row, = csvadm(n1, "vm", "backup", "web1", dest, "--checkpoint", "nightly")["disks"]
     same(n1, disk, row["file"])
