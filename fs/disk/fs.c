@@ -1,8 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* One volume: set up, taken down, withdrawn. */
-#include <stdarg.h>
-#include <stdatomic.h>
-#include <stdio.h>
+/* One volume: set up and taken down. */
 #include <string.h>
 
 #include "fs/disk/super.h"
@@ -85,29 +82,4 @@ enum csv_err csv_fs_close(struct csv_fs *fs)
 	csv_cache_free(fs->cache);
 	pthread_rwlock_destroy(&fs->meta);
 	return err;
-}
-
-void csv_fs_withdraw(struct csv_fs *fs, enum csv_err err, const char *fmt, ...)
-{
-	int nobody = 0;
-	va_list ap;
-
-	if (!atomic_compare_exchange_strong(&fs->withdraw_claim, &nobody, 1))
-		return;
-	va_start(ap, fmt);
-	vsnprintf(fs->withdraw_reason, sizeof(fs->withdraw_reason), fmt, ap);
-	va_end(ap);
-	/* The reason is whole before anybody can see that there is one. */
-	atomic_store(&fs->withdrawn, err == CSV_OK ? CSV_WITHDRAWN : (int)err);
-	if (fs->on_withdraw)
-		fs->on_withdraw(fs->on_withdraw_arg, err, fs->withdraw_reason);
-}
-
-enum csv_err csv_fs_state(struct csv_fs *fs)
-{
-	int err = atomic_load(&fs->withdrawn);
-
-	if (err == CSV_OK)
-		return CSV_OK;
-	return err == CSV_FENCED ? CSV_FENCED : CSV_WITHDRAWN;
 }
