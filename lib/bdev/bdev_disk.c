@@ -496,7 +496,7 @@ enum csv_err csv_disk_new(struct csv_bdev *inner, bool rdonly, bool cached, cons
 	d->cached = cached;
 	d->dev.drops_flushes = !cached;
 	d->key_seen_ms = csv_mono_ms();
-	d->answered_ns = csv_mono_ns();
+	d->answers.last_ns = csv_mono_ns();
 	d->paths = *paths;
 	csv_list_init(&d->held);
 	csv_list_init(&d->inflight);

@@ -331,7 +331,7 @@ static bool come_back(struct disk_dev *d, uint64_t since)
 	d->lost_ms = 0;
 	if (d->guard.has_owner && csv_survey_errors(&d->survey) != d->known_errors)
 		d->confirm |= CSV_CONFIRM_FULLY;
-	d->answered_ns = csv_mono_ns();
+	d->answers.last_ns = csv_mono_ns();
 	d->shut--;
 	d->way_backs++;
 	stuck = csv_disk_stuck_since(d) != 0;
@@ -594,34 +594,58 @@ static void check_key(struct disk_dev *d, uint64_t key)
 	pthread_mutex_unlock(&d->lock);
 }
 
-/* F9.  A quick check does not explain the kernel's errors, nor a sign that comes meanwhile. */
+/* The LUN has just been confirmed, so the late answers count.  Lock held. */
+static void take_answered(struct disk_dev *d, struct csv_list *done)
+{
+	for (struct csv_list *at = d->held.next, *next; at != &d->held; at = next) {
+		struct disk_req *req = csv_list_entry(at, struct disk_req, link);
+
+		next = at->next;
+		if (!req->answered || req->generation != csv_bdev_generation(&d->dev))
+			continue;
+		req->answered = false;
+		csv_list_del(at);
+		csv_list_push_back(req->verify ? &d->flushed : done, at);
+	}
+}
+
+/* F9.  If the kernel has counted new errors during a quick check, a full one follows. */
 static void confirm_lun(struct disk_dev *d, uint64_t key, unsigned confirm)
 {
 	bool lost = false, needs_key = false;
+	uint64_t errors, began_ns;
+	struct csv_list done;
 	enum csv_err err;
-	uint64_t errors;
 
+	csv_list_init(&done);
 	csv_notice_await(&d->guard);
 	pthread_mutex_lock(&d->pr_lock);
 	note_looks(d, true);
+	began_ns = csv_mono_ns();
 	err = csv_disk_confirm_id(d, confirm, &needs_key);
 	errors = csv_survey_errors(&d->survey); /* only now, because a LUN may refuse a page each time */
 	if (err == CSV_OK && key && needs_key)
 		err = csv_disk_look_for_key(d, key, &lost);
 	note_looks(d, false);
 	pthread_mutex_unlock(&d->pr_lock);
-	if (lost)
-		csv_bdev_generation_bump(&d->dev);
 	pthread_mutex_lock(&d->lock);
+	if (lost || (err != CSV_OK && d->answers.doubted))
+		csv_bdev_generation_bump(&d->dev);
 	if (err != CSV_OK || lost)
 		csv_disk_want_check(d, err == CSV_IDENTITY ? CSV_OTHER_LUN : lost ? KEY_GONE : "no path to the LUN");
 	else if (confirm & CSV_CONFIRM_FULLY)
 		d->known_errors = errors;
 	else if (errors != d->known_errors)
 		d->confirm |= CSV_CONFIRM_FULLY;
-	d->answered_ns = csv_mono_ns();
+	csv_answers_checked(&d->answers, began_ns, csv_mono_ns(), err == CSV_OK && !lost);
 	d->confirm &= ~(confirm | CSV_CONFIRM_QUICKLY);
+	if (!d->answers.doubted && !d->confirm)
+		take_answered(d, &done);
 	pthread_mutex_unlock(&d->lock);
+	csv_list_drain(struct disk_req, req, &done, link) {
+		csv_list_del(&req->link);
+		csv_disk_finish(req, CSV_OK);
+	}
 	csv_disk_send_held(d);
 }
 

@@ -48,6 +48,8 @@ struct disk_req {
 	unsigned repeats;           /* because another LUN may have answered it (F9) */
 	unsigned losses;            /* how often it has failed with its path */
 	uint64_t lost_ms;           /* `sent_ms` of the first of those */
+	bool answered;              /* with success, but late: it waits in `held` for the LUN's confirmation (F9) */
+	bool verify;                /* after that it goes to `flushed` */
 	bool refused;               /* by a reservation conflict */
 	bool unflushed;             /* the kernel may have dropped this flush, or the write's FUA */
 };
@@ -123,7 +125,7 @@ struct disk_dev {
 	bool check;                 /* the way back is to be gone before anything is sent */
 	unsigned confirm;           /* enum csv_confirm: so it is until the thread has confirmed the LUN (F9), after any notice (F10) */
 	uint64_t known_errors;      /* csv_survey_errors() when the LUN was last confirmed */
-	uint64_t answered_ns;       /* when the LUN last answered a request, or was confirmed */
+	struct csv_answers answers;
 	bool conflicted;            /* by a reservation conflict */
 	bool unknown_writes;        /* a write has failed with its path: its fate is unknown */
 	bool path_lost;             /* a path of a multipath device was lost under a write, and may keep its key */

@@ -133,7 +133,7 @@ static void io_done(struct csv_io *io, enum csv_err err)
 	enum disk_doubt doubt = judge_write(d, req, err);
 	uint64_t errors = csv_survey_errors(&d->survey);
 	enum csv_err dead;
-	bool later, again;
+	bool later, again, late;
 
 	pthread_mutex_lock(&d->lock);
 	if (!d->guard.key) /* a tool that is alone on the LUN, and could end no session */
@@ -141,10 +141,9 @@ static void io_done(struct csv_io *io, enum csv_err err)
 	if (doubt != DISK_NO_DOUBT)
 		csv_disk_note_doubt(d, doubt);
 	again = doubt || (err == CSV_OK && doubts_lun(d, req, errors));
-	if (err == CSV_OK)
-		d->answered_ns = csv_mono_ns();
+	late = err == CSV_OK && csv_answers_note(&d->answers, csv_mono_ns(), d->guard.has_owner);
 	if (err == CSV_OK && d->inflight.next == &req->link)
-		d->advanced_ms = d->answered_ns / CSV_NS_PER_MS;
+		d->advanced_ms = d->answers.last_ns / CSV_NS_PER_MS;
 	csv_list_del(&req->link);
 	/*
 	 * After a failed flush the kernel, or the disk, may have thrown away what it could not write, and let the next
@@ -159,9 +158,12 @@ static void io_done(struct csv_io *io, enum csv_err err)
 	req->unflushed = later && d->dev.drops_flushes && d->dev.cache_mode != CSV_CACHE_OFF && !d->rdonly;
 	later &= req->unflushed || (d->cached && d->guard.key && !(io->op == CSV_IO_WRITE && d->dev.geo.fua));
 	if (csv_guard_dead(&d->guard, &dead)) {
-		err = err != CSV_OK || later || again ? dead : CSV_OK;
+		err = err != CSV_OK || later || again || late ? dead : CSV_OK;
 		later = false;
-	} else if (err == CSV_OK && again) {
+	} else if (err == CSV_OK && (again || late)) {
+		req->answered = !again;
+		req->verify = later;
+		d->confirm |= late ? CSV_CONFIRM_QUICKLY : 0;
 		csv_list_push_back(&d->held, &req->link);
 		later = true;
 	} else if (later) {
@@ -189,6 +191,7 @@ static void send(struct disk_dev *d, struct disk_req *req)
 	csv_list_push_back(&d->inflight, &req->link);
 	d->ninflight++;
 	req->sent_ms = csv_mono_ms();
+	req->answered = false;
 	req->reading = d->survey.reading;
 	req->generation = csv_bdev_generation(&d->dev);
 	pthread_mutex_unlock(&d->lock);
@@ -203,7 +206,7 @@ static unsigned needed_confirmation(const struct disk_dev *d)
 		return 0;
 	if (!d->route.relay && csv_notice_left(&d->guard))
 		return CSV_CONFIRM_FULLY;
-	return d->ninflight ? 0 : csv_guard_confirm_after(csv_mono_ns() - d->answered_ns, true);
+	return d->ninflight ? 0 : csv_guard_confirm_after(csv_mono_ns() - d->answers.last_ns, true);
 }
 
 void csv_disk_submit(struct csv_bdev *dev, struct csv_io *io)

@@ -30,6 +30,7 @@
 #include "lib/base/bug.h"
 #include "lib/base/clock.h"
 #include "lib/base/invariant.h"
+#include "lib/bdev/bdev_impl.h"
 #include "lib/bdev/trail.h"
 #include "lib/scsi/lun.h"
 #include "lib/scsi/scsi.h"
@@ -68,7 +69,6 @@ enum csv_path_state csv_guard_decide(enum csv_guard_outcome outcome, bool may_re
 	return CSV_PATH_PAUSED;
 }
 
-/* A third of the timeout is always left for the attempts, however late the loss was noticed. */
 unsigned csv_guard_confirm_after(uint64_t idle_ns, bool has_owner)
 {
 	if (idle_ns >= CSV_GUARD_IDLE_MS * CSV_NS_PER_MS)
@@ -76,6 +76,24 @@ unsigned csv_guard_confirm_after(uint64_t idle_ns, bool has_owner)
 	return has_owner && idle_ns >= CSV_GUARD_GAP_MS * CSV_NS_PER_MS ? CSV_CONFIRM_QUICKLY : 0;
 }
 
+bool csv_answers_note(struct csv_answers *a, uint64_t now_ns, bool has_owner)
+{
+	a->doubted |= now_ns - a->last_ns >= CSV_GUARD_GAP_MS * CSV_NS_PER_MS + CSV_GUARD_LATE_TRIPS * a->trip_ns;
+	a->doubted &= has_owner;
+	a->last_ns = now_ns;
+	return a->doubted;
+}
+
+void csv_answers_checked(struct csv_answers *a, uint64_t began_ns, uint64_t now_ns, bool confirmed)
+{
+	CSV_ASSERT(began_ns <= now_ns);
+	if (confirmed && (!a->trip_ns || now_ns - began_ns < a->trip_ns))
+		a->trip_ns = now_ns - began_ns;
+	a->doubted &= !confirmed;
+	a->last_ns = now_ns;
+}
+
+/* A third of the timeout is always left for the attempts, however late the loss was noticed. */
 uint64_t csv_guard_deadline(uint64_t since, uint64_t now, unsigned timeout_ms)
 {
 	uint64_t end = since + timeout_ms, least = now + timeout_ms / 3;
@@ -493,6 +511,7 @@ enum csv_guard_outcome csv_guard_note_other_lun(struct csv_guard *g)
 	pthread_mutex_lock(g->lock);
 	g->other_lun = true;
 	pthread_mutex_unlock(g->lock);
+	csv_bdev_generation_bump(g->dev);
 	csv_guard_explain(g, CSV_OTHER_LUN, true);
 	return CSV_GUARD_OTHER_LUN;
 }

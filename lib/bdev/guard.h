@@ -21,6 +21,8 @@ struct csv_scsi_port;
 /* After so long without a request, the LUN is confirmed before the next (F9).  Two runs of tgtadm swap a LUN in 1.2 ms. */
 #define CSV_GUARD_IDLE_MS 250u
 #define CSV_GUARD_GAP_MS 1u /* the same with one command, on a mount's device */
+/* An answer is late after a silence of CSV_GUARD_GAP_MS and so many round trips.  This bounds the cost of its check. */
+#define CSV_GUARD_LATE_TRIPS 4u
 /* A request that has lost so many sessions or paths shows that they do not work, even if logins succeed. */
 #define CSV_GUARD_STUCK_LOSSES 2u
 
@@ -28,6 +30,17 @@ struct csv_scsi_port;
 enum csv_confirm {
 	CSV_CONFIRM_FULLY = 1,   /* a sign of a change, or CSV_GUARD_IDLE_MS */
 	CSV_CONFIRM_QUICKLY = 2, /* CSV_GUARD_GAP_MS */
+};
+
+/*
+ * F9: a request can be delayed on its way, and then reach a LUN that has been swapped meanwhile.  So a late answer, and
+ * each one after it, counts only when a later check has confirmed the LUN and the device's generation is still the one
+ * in which the request was sent.  Otherwise the request is sent again.
+ */
+struct csv_answers {
+	uint64_t last_ns; /* when the LUN last answered a request, or was confirmed */
+	uint64_t trip_ns; /* the shortest time that a confirmation has taken; 0: there was none */
+	bool doubted;     /* an answer was late, and the LUN has not been confirmed since */
 };
 
 /* The result of one attempt to recover the path. */
@@ -108,6 +121,10 @@ enum csv_path_state csv_guard_decide(enum csv_guard_outcome outcome, bool may_re
 				     const char **reason);
 /* The enum csv_confirm that a request needs if none has been under way for `idle_ns`, or 0. */
 unsigned csv_guard_confirm_after(uint64_t idle_ns, bool has_owner);
+/* The LUN has answered a request.  Returns whether the answer must wait for a confirmation. */
+bool csv_answers_note(struct csv_answers *a, uint64_t now_ns, bool has_owner);
+/* A check that began at `began_ns` has ended. */
+void csv_answers_checked(struct csv_answers *a, uint64_t began_ns, uint64_t now_ns, bool confirmed);
 /* When to give up a path that was lost at `since`. */
 uint64_t csv_guard_deadline(uint64_t since, uint64_t now, unsigned timeout_ms);
 /* The pause that follows one of `ms` between two attempts.  The first is CSV_GUARD_BACKOFF_MIN_MS. */
@@ -173,7 +190,7 @@ void csv_guard_fail(struct csv_guard *g, const char *reason);
 bool csv_guard_give_up_if_ownerless(struct csv_guard *g);
 /* The owner's is_out(); false without one. */
 bool csv_guard_owner_is_out(struct csv_guard *g);
-/* Pauses the path because another LUN answers, and returns that outcome. */
+/* Pauses the path and starts a new generation, because another LUN answers.  Returns that outcome. */
 enum csv_guard_outcome csv_guard_note_other_lun(struct csv_guard *g);
 /*
  * F9: IDENTITY if `port` leads to another LUN than the one named `id`.  `confirm` has flags of enum csv_confirm.  After OK,

@@ -412,7 +412,8 @@ void csv_iscsi_confirm(struct iscsi_dev *d)
 {
 	uint64_t key = csv_guard_has_owner(&d->guard) ? csv_guard_owner_key(&d->guard) : 0;
 	unsigned keys = 1, confirm = d->confirm;
-	bool gate = d->gate, needs_key;
+	bool gate = d->gate, needs_key, confirmed;
+	uint64_t began_ns = csv_mono_ns();
 	uint32_t generation;
 	enum csv_err err;
 
@@ -424,10 +425,16 @@ void csv_iscsi_confirm(struct iscsi_dev *d)
 	if (!d->up)
 		return;
 	d->gate = gate;
-	d->answered_ns = csv_mono_ns();
+	confirmed = err == CSV_OK && keys;
+	csv_answers_checked(&d->answers, began_ns, csv_mono_ns(), confirmed);
+	d->confirm &= ~(unsigned)CSV_CONFIRM_QUICKLY; /* the commands that were answered meanwhile are older */
+	if (confirmed)
+		csv_iscsi_end_answered(d);
+	else if (d->answers.doubted)
+		csv_bdev_generation_bump(&d->dev);
 	if (err == CSV_UNREACH)
 		csv_iscsi_note_not_ready(d, &(uint64_t){ 0 }, "not ready");
-	if ((err == CSV_OK && keys) || err == CSV_UNREACH || d->check)
+	if (confirmed || err == CSV_UNREACH || d->check)
 		return;
 	d->check = true;
 	snprintf(d->reason, sizeof(d->reason), "%s",

@@ -104,6 +104,8 @@ struct iscsi_cmd {
 	unsigned losses;       /* sessions that have ended under it since its last answer */
 	uint64_t lost_ms;      /* when the first of them stopped serving it */
 	bool ignored;          /* one of them answered pings, but not this command */
+	uint64_t generation;   /* of the device, when it was sent */
+	bool answered;         /* with success, but late: it waits in `retry` for the LUN's confirmation (F9) */
 	bool refused;          /* by a reservation conflict */
 	uint64_t refused_ms;   /* when that first happened without an owner */
 	int nvec;
@@ -208,7 +210,7 @@ struct iscsi_dev {
 	bool lost;                  /* noted in a call-back: the session is to be dropped */
 	bool check;                 /* noted: F2 check before anything else is issued */
 	unsigned confirm;           /* enum csv_confirm, noted: csv_iscsi_confirm() before anything else is issued */
-	uint64_t answered_ns;       /* when the LUN last answered a request, or was confirmed */
+	struct csv_answers answers;
 	uint64_t leave_ms;          /* noted: this portal cannot serve the LUN; the time since when none could. 0: it can */
 	char reason[160];           /* of `lost`, `check` or `leave_ms` */
 	int portal;                 /* index of this session's */
@@ -376,6 +378,8 @@ enum csv_err csv_iscsi_probe_again(struct iscsi_dev *d);
 /* True if a command may be sent now (F2). */
 bool csv_iscsi_may_issue(const struct iscsi_dev *d);
 void csv_iscsi_issue(struct iscsi_dev *d);
+/* The LUN has just been confirmed: ends the commands whose answers have waited for that. */
+void csv_iscsi_end_answered(struct iscsi_dev *d);
 /* After the context was destroyed: takes back the commands that libiscsi has forgotten without a call-back. */
 void csv_iscsi_reclaim(struct iscsi_dev *d);
 /* Ends all that is queued with err; nothing may be under way. */

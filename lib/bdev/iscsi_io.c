@@ -4,7 +4,7 @@
  *
  * A request waits in `queue` until all of it has been handed out to commands.  A
  * command is either under way (`inflight`) or waits to be sent (`retry`): anew,
- * because the target was busy, or because its session was lost.
+ * because the target was busy, because its session was lost, or in case another LUN has answered it.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -194,6 +194,8 @@ static bool send_cmd(struct iscsi_dev *d, struct iscsi_cmd *cmd)
 	struct scsi_task *task = NULL;
 
 	cmd->sent_ms = csv_mono_ms();
+	cmd->generation = csv_bdev_generation(&d->dev);
+	cmd->answered = false;
 	count_write(cmd, 1);
 	switch (cmd->op) {
 	case CSV_IO_READ:
@@ -240,7 +242,7 @@ void csv_iscsi_issue(struct iscsi_dev *d)
 	uint64_t now_ns = csv_mono_ns(), now = now_ns / CSV_NS_PER_MS;
 
 	if (csv_iscsi_may_issue(d) && !d->single && !d->ninflight && !csv_iscsi_idle(d))
-		d->confirm = csv_guard_confirm_after(now_ns - d->answered_ns, csv_guard_has_owner(&d->guard));
+		d->confirm = csv_guard_confirm_after(now_ns - d->answers.last_ns, csv_guard_has_owner(&d->guard));
 	while (csv_iscsi_may_issue(d)) {
 		struct iscsi_cmd *cmd = due_retry(d, now);
 
@@ -318,6 +320,26 @@ static void skip_transferred(struct iscsi_cmd *cmd, const struct csv_scsi_cmd *a
 		cmd->tries.retries = 0;
 }
 
+static void await_confirmation(struct iscsi_cmd *cmd)
+{
+	cmd->answered = true;
+	cmd->d->confirm |= CSV_CONFIRM_QUICKLY;
+	again(cmd, 0);
+}
+
+void csv_iscsi_end_answered(struct iscsi_dev *d)
+{
+	for (struct csv_list *at = d->retry.next, *next; at != &d->retry; at = next) {
+		struct iscsi_cmd *cmd = csv_list_entry(at, struct iscsi_cmd, link);
+
+		next = at->next;
+		if (!cmd->answered || cmd->generation != csv_bdev_generation(&d->dev))
+			continue;
+		csv_list_del(at);
+		cmd_end(cmd, CSV_OK);
+	}
+}
+
 /* The command is not sent again on this path as it is. */
 static void conclude(struct iscsi_cmd *cmd, const struct csv_scsi_cmd *answer, const struct csv_scsi_rule *rule)
 {
@@ -325,7 +347,10 @@ static void conclude(struct iscsi_cmd *cmd, const struct csv_scsi_cmd *answer, c
 	case CSV_ACT_DONE:
 		if (cmd->op == CSV_IO_WRITE)
 			cmd->d->conflict_ms = cmd->d->checks = 0;
-		cmd_end(cmd, CSV_OK);
+		if (cmd->d->answers.doubted)
+			await_confirmation(cmd);
+		else
+			cmd_end(cmd, CSV_OK);
 		return;
 	case CSV_ACT_WAIT:
 	case CSV_ACT_SWITCH:
@@ -399,7 +424,7 @@ static void io_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
 	csv_iscsi_read_answer(cmd->task, status, &answer);
 	if (cmd->d->inflight.next == &cmd->link)
 		cmd->d->advanced_ms = cmd->d->turn_ms;
-	cmd->d->answered_ns = csv_mono_ns();
+	csv_answers_note(&cmd->d->answers, csv_mono_ns(), !cmd->d->single && csv_guard_has_owner(&cmd->d->guard));
 	cmd->lost_ms = cmd->losses = 0;
 	cmd->ignored = false;
 	take_back(cmd);

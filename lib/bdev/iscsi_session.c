@@ -283,7 +283,7 @@ void csv_iscsi_open_gate(struct iscsi_dev *d)
 	snprintf(d->writes_at, sizeof(d->writes_at), "%s", d->peer);
 	if (d->trail && !d->succeeds)
 		note_trail(d);
-	d->answered_ns = csv_mono_ns();
+	d->answers.last_ns = csv_mono_ns();
 	d->gate = true;
 }
 

@@ -226,6 +226,35 @@ static void test_request_that_another_lun_has_answered_is_sent_again(void **stat
 	}
 }
 
+/* The check passes, the request is delayed on its way, and the target reports nothing. */
+static void test_late_answer_counts_only_from_the_right_lun(void **state)
+{
+	for (int swapped = 0; swapped < 2; swapped++) {
+		struct write w;
+		unsigned writes;
+
+		setup(state);
+		open_with(1, true);
+		writes = LOCKED(lun.writes);
+		fake_park(&lun, 0);
+		begin_write(&w);
+		AWAIT(host->nwaiting == 1);
+		LOCKED(lun.serial = swapped ? 'B' : 'A');
+		usleep(CSV_GUARD_IDLE_MS * 1000);
+		fake_let_go(&lun, 0);
+		if (swapped) {
+			assert_int_equal(w.done, 0);
+			assert_true(reached(&a.paused, 1));
+			assert_int_equal(w.done, 0);
+			LOCKED(lun.serial = 'A');
+		}
+		assert_true(reached(&w.done, 1));
+		assert_int_equal(w.done, 1);
+		assert_int_equal(LOCKED(lun.writes), writes + 1 + swapped);
+		node_close(&a);
+	}
+}
+
 /* As on a LUN that reports a recovered error for each command. */
 static void test_errors_that_go_on_hold_no_request_for_ever(void **state)
 {
@@ -239,6 +268,7 @@ static void test_errors_that_go_on_hold_no_request_for_ever(void **state)
 		LOCKED(host->path[0].errors++);
 		fake_let_one_go(&lun, 0);
 	}
+	assert_true(reached(&w.done, 1));
 	assert_int_equal(w.done, 1);
 	assert_int_equal(a.paused, 0);
 	fake_let_go(&lun, 0);
@@ -266,6 +296,7 @@ int main(void)
 		cmocka_unit_test_setup(test_paths_are_registered_and_removed, setup),
 		cmocka_unit_test_setup(test_first_write_after_idleness_waits_for_the_right_lun, setup),
 		cmocka_unit_test(test_request_that_another_lun_has_answered_is_sent_again),
+		cmocka_unit_test(test_late_answer_counts_only_from_the_right_lun),
 		cmocka_unit_test_setup(test_errors_that_go_on_hold_no_request_for_ever, setup),
 		cmocka_unit_test(test_status_of_dm_multipath),
 	};

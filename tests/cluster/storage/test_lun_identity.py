@@ -8,7 +8,7 @@ import pytest
 from agents import Agent
 from commands import adm, findings, refused, volume
 from daemons import crash, kill_program
-from harness import csvfs
+from harness import csvfs, faults
 from harness.instance import BIN, MOUNT_POINT
 
 BUSY, NOT_FOUND, FOREIGN = 3, 4, 9
@@ -76,6 +76,34 @@ def test_writes_wait_for_the_right_lun(cluster, place, snapshot, kind):
         assert node.run(["head", "-c", "8", f"{place}/disk.img"]).stdout == "new.new."
         csvfs.wait_online(node)
     assert [volume(node)["incarnation"] for node in cluster.nodes] == lives
+
+
+# Safety rules: F9
+def test_write_that_is_delayed_behind_the_check_is_not_lost(cluster, place, snapshot):
+    """The small check passes. The write arrives after the swap, so the snapshot answers it."""
+    one = cluster.node("n1")
+
+    def is_sent():
+        return any(int(line.split()[1]) >= 4096 for line in one.run(
+            ["ss", "-Htn", "state", "established", "dport = 3260"]).stdout.splitlines())
+
+    with Agent(one, seconds=WAIT_S) as agent:
+        agent.open("disk", f"{place}/disk.img", "O_RDWR|O_CREAT|O_DIRECT|O_DSYNC")
+        agent.pwrite("disk", "old." * 1024, 0)
+        agent.fsync("disk")
+        one.run(["sync", "-f", place])
+        other = snapshot()
+        faults.drop_large_frames(cluster, "n1")
+        agent.begin("pwrite", "disk", "new." * 1024, 0)
+        cluster.wait_until("the write to leave csvfs", is_sent, WAIT_S)
+        with other_lun(cluster, other, "copy"):
+            faults.end(cluster)
+            wait_for_refusal(cluster, one)
+        agent.finish()
+        agent.fsync("disk")
+    for node in cluster.nodes:
+        assert node.run(["head", "-c", "8", f"{place}/disk.img"]).stdout == "new.new."
+        csvfs.wait_online(node)
 
 
 def test_line_of_fstab_means_one_lun(cluster, snapshot):
