@@ -43,6 +43,9 @@ def test_only_a_link_to_its_owners_file_counts(place):
     for path in link, folder / "d.vhd", place / "roots.vhd":
         for verb, *words in ["set-parent", "--parent", base], ["resize", "--size", "2M"], ["compact"], ["merge"]:
             refused(place, USAGE, "is a symbolic link of the user 65534", verb, path, *words)
+    image = place / "private/d.qcow2"
+    subprocess.run(["qemu-img", "create", "-qf", "qcow2", image, "1M"], check=True)
+    refused(place, USAGE, "symbolic link", "resize", users_link(place / "link.qcow2", image), "--size", "2M")
     refused(place, USAGE, "symbolic link", "share", users_link(place / "shared.vhd", base))
     refused(place, USAGE, "symbolic link", "create", folder / "new.vhd", "--size", "1M")
     refused(place, USAGE, "symbolic link", "convert", base, folder / "new.vhd")

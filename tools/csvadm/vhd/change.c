@@ -6,12 +6,14 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "tools/csvadm/vhd/children.h"
 #include "tools/csvadm/vhd/describe.h"
 #include "tools/csvadm/vhd/draft.h"
 #include "tools/csvadm/vhd/format.h"
 #include "tools/csvadm/vhd/guard.h"
+#include "tools/csvadm/vhd/hold.h"
 #include "tools/csvadm/vhd/meter.h"
 #include "tools/csvadm/vhd/qcow2.h"
 #include "tools/csvadm/vhd/recipe.h"
@@ -24,6 +26,23 @@ static enum csv_err finish(struct csv_call *c, struct csv_chain *chain, enum csv
 }
 
 /* ---- resize ---- */
+
+/* QEMU or qemu-img will write the file, so the path must be one that csvadm itself would write through. */
+static enum csv_err peek_to_grow(struct csv_call *c, struct csv_chain *chain, enum csv_vhd_format format)
+{
+	char path[32];
+	int held;
+	enum csv_err err = csv_hold_path(c->what, &held, &c->why);
+
+	if (err)
+		return err;
+	snprintf(path, sizeof(path), "/proc/self/fd/%d", held);
+	err = csv_chain_open(chain, c->what, format, CSV_CHAIN_PEEK, &c->why);
+	if (!err && !csv_guard_is_named(path, csv_vhd_file_fd(chain->top.file)))
+		err = csv_fail(&c->why, CSV_BUSY, "try again", "another program has just replaced the file");
+	close(held);
+	return err;
+}
 
 /* QEMU would report a size that the format does not allow only as "Invalid argument". */
 static enum csv_err grow_running(struct csv_call *c, const struct csv_chain *chain, const struct csv_vm_target *vm,
@@ -71,9 +90,9 @@ static enum csv_err grow(struct csv_call *c, struct csv_chain *chain, const stru
 
 static enum csv_err resize_qcow2(struct csv_call *c, const struct csv_vm_target *vm, uint64_t size)
 {
-	struct csv_chain file;
+	struct csv_chain file = { 0 };
 	uint64_t present = 0;
-	enum csv_err err = csv_chain_open(&file, c->what, CSV_VHD_RAW, CSV_CHAIN_PEEK, &c->why);
+	enum csv_err err = peek_to_grow(c, &file, CSV_VHD_RAW);
 
 	if (!err)
 		err = csv_qcow2_size(&file, &present, &c->why);
@@ -114,7 +133,8 @@ enum csv_err csv_cmd_vhd_resize(struct csv_call *c)
 			 "add --format qcow2, or --format raw if a guest wrote that header");
 	if (err)
 		return err;
-	err = csv_chain_open(&chain, c->what, format, runs ? CSV_CHAIN_PEEK : CSV_CHAIN_WRITE, &c->why);
+	err =
+	    runs ? peek_to_grow(c, &chain, format) : csv_chain_open(&chain, c->what, format, CSV_CHAIN_WRITE, &c->why);
 	return finish(c, &chain, err ? err : grow(c, &chain, runs ? &vm : NULL, size));
 }
 
