@@ -214,7 +214,7 @@ static bool is_given_up(struct drive *d, struct csv_why *why)
 	return true;
 }
 
-/* During the final copy QEMU waits so with its guest stopped, and does not even answer migrate_cancel. */
+/* If the destination dies during the final copy, QEMU blocks with its guest stopped, and ignores migrate_cancel. */
 static void unblock_if_given_up(void *arg)
 {
 	struct drive *d = arg;

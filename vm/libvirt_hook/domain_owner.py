@@ -76,6 +76,7 @@ def record_defined(offline: Sequence[str], node: Node) -> dict[str, dict[str, st
     It repeats itself after a change of the definitions, because systemd ignores one while csvfs-domains.service runs.
     """
     files, unrecorded, done = {}, {}, set()
+    rows: dict[Path, list[dict[str, str]]] = {}
     while pending := [text for text in read_definitions() if text not in done]:
         done.update(pending)
         for xml in parse(pending):
@@ -84,4 +85,9 @@ def record_defined(offline: Sequence[str], node: Node) -> dict[str, dict[str, st
                 files[name] = xml.findtext("name", "")
                 if is_below(path, offline) or not record_file(xml, path):
                     unrecorded[name] = files[name]
+                elif (file := find(name)) and (inside := os.path.relpath(file.path, file.root)).isprintable():
+                    rows.setdefault(file.root, []).append({"name": files[name], "file": inside})
+        for root, of_volume in rows.items():
+            owner.list_users(root, of_volume)
+        rows.clear()
     return {"files": files, "unrecorded": unrecorded}

@@ -5,6 +5,7 @@ import os
 import pytest
 
 import hypervisor
+from harness.instance import BIN
 from test_handoff_volumes import disks  # noqa: F401
 from test_libvirt import hosts  # noqa: F401
 from test_libvirt_whole import define  # noqa: F401
@@ -12,6 +13,7 @@ from vmcommands import BUSY, VMS, csvadm, nodes, refused, run  # noqa: F401
 
 pytestmark = pytest.mark.qemu
 HOME = f"{VMS}/web1"
+DOMAIN = "/etc/libvirt/qemu/far.xml"
 UNREADABLE = "/etc/libvirt/qemu/folder.xml"
 SMALL = ("--memory", "32M", "--accel", "tcg")
 
@@ -96,11 +98,38 @@ def test_the_disk_of_a_definition_elsewhere_stays_while_that_may_name_it(nodes, 
     assert sorted(path.name for path in n1.path(HOME).iterdir()) == ["lent.vhd", "mail.vhd"]
 
 
+def test_a_replaced_disk_stays_while_its_domains_node_is_down(cluster, nodes, place):  # noqa: F811
+    """A copy has no record of its own. The definition outside vms also gets a disk after its last start."""
+    n1, n2, n3 = nodes
+    used = ["added.vhd", "domain.vhd", "lent.vhd"]
+    make_vm(n1, *used, "own.vhd")
+    elsewhere = n1.path(f"{place}/db.ini")
+    elsewhere.write_text(f"[vm]\nname = db\nmemory = 32\naccel = tcg\n[disk 0]\npath = {HOME}/lent.vhd\n")
+    csvadm(n2, "vm", "start", f"{place}/db.ini")
+    csvadm(n2, "vm", "stop", "db", "--force")
+    elsewhere.write_text(f"{elsewhere.read_text()}[disk 1]\npath = {HOME}/added.vhd\n")
+    n3.run(["sh", "-ec", f"mkdir -p /etc/libvirt/qemu; cat >{DOMAIN}"], input=(
+        f"<domain><name>far</name><devices><disk type='file'><source file='{HOME}/domain.vhd@raw'/>"
+        "<target dev='vda'/></disk></devices></domain>"))
+    n3.run([BIN / "csv-vm-launch", "--record-domains"])  # as csvfs-domains.path does
+    n3.run(["rm", DOMAIN])
+    cluster.poweroff("n3")
+    try:
+        n1.run(["sh", "-ec", f"cd {HOME}; for file in *.vhd; do cp $file copy; mv copy $file; done"])
+        cluster.wait_until("n3 to be missed", lambda: not any(
+            node["name"] == "n3" and node["state"] == "member" for node in csvadm(n1, "status")["nodes"]), 60)
+        assert csvadm(n1, "vm", "delete", "web1", "--yes")["kept"] == [f"{HOME}/{name}" for name in used]
+    finally:
+        cluster.start("n3")
+
+
 def test_the_disks_of_a_definition_with_a_typo_stay(nodes):  # noqa: F811
     n1 = nodes[0]
     used = ["base.vhd", "key.vhd", "line.vhd", "sign.vhd"]
     make_vm(n1, *used, "own.vhd")
-    typos = {"line": f"cpus 2\n[disk 0]\npath = {HOME}/line.vhd", "key": "[disk 0]\npth = ../web1/key.vhd@raw",
+    typos = {"as-raw": "[disk 0]\npath = ../top/top.img\nformat = raw",
+             "line": f"cpus 2\n[disk 0]\npath = {HOME}/line.vhd",
+             "key": "[disk 0]\npth = ../web1/key.vhd@raw",
              "sign": f"[disk 0]\npath {HOME}/sign.vhd\n# path = {HOME}/own.vhd", "top": "[dsk 0]\npath = top.img"}
     folders = [f"{os.path.dirname(HOME)}/{name}" for name in typos]
     for folder, (name, typo) in zip(folders, typos.items()):

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/csvadm/vm/users.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
@@ -8,6 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/try.h"
 #include "lib/text/json.h"
 #include "lib/vm/view_name.h"
 #include "tools/csvadm/vm/domains.h"
@@ -15,7 +17,8 @@
 #include "vm/qcow2.h"
 #include "vm/resolve.h"
 
-#define TEXT_MAX 65536
+#define TEXT_MAX 65536 /* no longer definition can start */
+#define USERS_LIST ".csvfs-users"
 
 static void add_layers(json_t *users, const struct csv_vm_layer *layer, bool with_parents, json_t *name)
 {
@@ -27,17 +30,18 @@ static void add_layers(json_t *users, const struct csv_vm_layer *layer, bool wit
 	}
 }
 
-void csv_vm_add_chain(json_t *users, const char *path, json_t *name)
+/* It stops at a file that `users` has already. */
+static void add_chain(json_t *users, const char *path, json_t *name)
 {
 	struct csv_vm_resolver r = { .flags = CSV_VM_NAMES_ONLY };
 	struct csv_vm_origin from = { "/", "/", NULL };
 
 	while (path) {
-		size_t length = strlen(path), suffix = strlen(CSV_VIEW_SUFFIX);
+		size_t stem = csv_view_stem(path);
 		struct csv_vm_file *file;
 
-		if (length > suffix && !strcmp(path + length - suffix, CSV_VIEW_SUFFIX))
-			path = csv_arena_printf(&r.arena, "%.*s", (int)(length - suffix), path);
+		if (stem)
+			path = csv_arena_printf(&r.arena, "%.*s", (int)stem, path);
 		file = csv_vm_follow(&r, from, (struct csv_vm_reference){ path, CSV_VM_IMAGE, R_OK, "" });
 		if (!file->entry || json_object_get(users, file->path))
 			break;
@@ -49,6 +53,15 @@ void csv_vm_add_chain(json_t *users, const char *path, json_t *name)
 		path = csv_qcow2_read(&r, file, "").backing;
 	}
 	csv_arena_free(&r.arena);
+}
+
+/* Another VM may use an overlay as a raw disk, so a file in `users` says nothing about its backing file. */
+void csv_vm_add_chain(json_t *users, const char *path, json_t *name)
+{
+	json_auto_t *chain = json_object();
+
+	add_chain(chain, path, name);
+	json_object_update_missing(users, chain);
 }
 
 /* A typo hides a file from the resolver, but its VM still needs it.  So the value of any line may be a file. */
@@ -74,7 +87,7 @@ static void add_values(json_t *users, const char *definition, json_t *name)
 			continue;
 		snprintf(path, sizeof(path), "%.*s%.4000s", *value == '/' ? 0 : (int)(slash + 1 - definition),
 			 definition, value);
-		csv_vm_add_chain(users, path, name);
+		add_chain(users, path, name);
 	}
 }
 
@@ -94,18 +107,70 @@ static bool has_qcow2(const char *definition)
 void csv_vm_add_uses(json_t *users, const char *definition, enum csv_vm_uses uses, json_t *name)
 {
 	bool any = uses == CSV_VM_USES_ANY;
+	json_auto_t *own = json_object();
 	struct csv_vm vm;
 
 	if (!any && !has_qcow2(definition))
 		return;
 	csv_vm_resolve(definition, 0, &vm, NULL);
 	for (const struct csv_vm_file *file = vm.r.files; any && file; file = file->next)
-		json_object_set_nocheck(users, file->path, name);
+		json_object_set_nocheck(own, file->path, name);
 	for (unsigned k = 0; k < vm.ndisks; k++)
-		add_layers(users, any ? &vm.disks[k].top : vm.disks[k].top.backing, any, name);
+		add_layers(own, any ? &vm.disks[k].top : vm.disks[k].top.backing, any, name);
 	csv_vm_free(&vm);
 	if (any)
-		add_values(users, definition, name);
+		add_values(own, definition, name);
+	json_object_update(users, own);
+}
+
+/* The rows of a volume's list of users (vm/launch/owner.py).  A line that a crash has cut short is left out. */
+static enum csv_err read_list(struct csv_call *c, const char *root, json_t *rows)
+{
+	char path[PATH_MAX], *line = NULL;
+	size_t size = 0;
+	struct stat st;
+	FILE *list;
+	int fd, error;
+
+	snprintf(path, sizeof(path), "%s/" USERS_LIST, root);
+	if (lstat(path, &st) ? errno == ENOENT : !S_ISREG(st.st_mode) || st.st_uid != 0)
+		return CSV_OK;
+	fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+	list = fd < 0 ? NULL : fdopen(fd, "r");
+	while (list && getline(&line, &size, list) > 0)
+		json_array_append_new(rows, json_loads(line, 0, NULL));
+	error = !list || ferror(list) ? errno : 0;
+	free(line);
+	if (list)
+		fclose(list);
+	else if (fd >= 0)
+		close(fd);
+	return error ? csv_fail(&c->why, csv_err_from_errno(error), "see csvadm status, and run the command again",
+				"cannot read %.160s: %s", path, strerror(error))
+		     : CSV_OK;
+}
+
+/* The definitions outside the folder vms that have started.  With `domains`, also the files that domains have named. */
+static enum csv_err add_listed(struct csv_call *c, const char *root, enum csv_vm_uses uses, const char *except,
+			       bool domains, json_t *users)
+{
+	json_auto_t *rows = json_array();
+	char path[2 * PATH_MAX];
+	const json_t *row;
+	size_t i;
+
+	TRY(read_list(c, root, rows));
+	json_array_foreach(rows, i, row)
+	{
+		const char *definition = csv_json_text(row, "definition");
+
+		snprintf(path, sizeof(path), "%s/%.4000s", root, *definition ? definition : csv_json_text(row, "file"));
+		if (*definition && (!except || strcmp(path, except) != 0))
+			csv_vm_add_uses(users, path, uses, json_object_get(row, "name"));
+		else if (!*definition && domains)
+			json_object_set_nocheck(users, path, json_object_get(row, "name"));
+	}
+	return CSV_OK;
 }
 
 enum csv_err csv_vm_find_users(struct csv_call *c, enum csv_vm_uses uses, const char *except, json_t *users)
@@ -125,6 +190,12 @@ enum csv_err csv_vm_find_users(struct csv_call *c, enum csv_vm_uses uses, const 
 	}
 	if (!err && uses == CSV_VM_USES_ANY)
 		err = csv_domains_record(c, &inv, users);
+	json_array_foreach(inv.volumes, i, row)
+	{
+		if (!err)
+			err = add_listed(c, csv_json_text(row, "dir"), uses, except, json_object_size(inv.absent) > 0,
+					 users);
+	}
 	csv_inventory_free(&inv);
 	return err;
 }
