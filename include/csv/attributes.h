@@ -37,6 +37,7 @@
 #define CSV_XATTR_DROPPED "user.csvfs.dropped"
 #define CSV_XATTR_MADE "trusted.csvfs.made."
 #define CSV_XATTR_SERIES "trusted.csvfs.series."
+#define CSV_XATTR_BACKUP "trusted.csvfs.backup."
 
 /* ---- VMs ---- */
 

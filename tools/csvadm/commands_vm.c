@@ -211,14 +211,21 @@ const struct csv_command csv_vm_commands[] = {
 		.summary = "Back up a VM, and later only what has changed",
 		.details = "DIR holds the backups of one VM, each in a numbered folder. The disks are qcow2 images whose "
 			   "backing files are the earlier backups. The VM keeps one checkpoint, from which the next backup "
-			   "learns what has changed. If the VM runs, use the command on its node, or give --checkpoint.",
+			   "learns what has changed. If the VM runs, use the command on its node, or give --checkpoint.\n"
+			   "With any --keep option, the command then merges away each backup that none of them keeps. Days, "
+			   "weeks and months count only if they have a backup.",
 		.options = CSV_OPTIONS(
 			{ "full", 'f', NULL, "Make a backup that needs no earlier one." },
 			{ "verify", 'y', NULL, "Read the backups that this one builds on, and back up a damaged disk in full." },
 			CHECKPOINT_OPTIONS("Back up"),
-			{ "partial", 'p', NULL, "Leave out shared and pass-through disks." },
+			{ "partial", 'p', NULL, "Leave out the disks that cannot be copied, such as shared and network disks." },
+			{ "keep-last", 'l', "N", "Keep the newest N backups." },
+			{ "keep-daily", 'd', "N", "Keep the last backup of each of N days." },
+			{ "keep-weekly", 'w', "N", "Keep the last backup of each of N weeks." },
+			{ "keep-monthly", 'm', "N", "Keep the last backup of each of N months." },
 			PROGRESS_OPTION),
-		.example = "csvadm vm backup web1 /backup/web1",
+		.example = "csvadm vm backup web1 /backup/web1\n"
+			   "csvadm vm backup web1 /backup/web1 --keep-daily 7 --keep-monthly 12",
 		.run = csv_cmd_vm_backup,
 	},
 	{
@@ -232,10 +239,34 @@ const struct csv_command csv_vm_commands[] = {
 			{ "name", 'N', "NAME", "Restore under another name, and with an identity of its own as for vm clone." },
 			{ "volume", 'v', "VOLUME", "Where to create the VM. The default is the only volume." },
 			{ "check", 'c', NULL, "Only read and verify the backup." },
+			{ "disk", 'd', "NAME", "Restore only this disk, such as disk1, and make no VM." },
+			{ "output", 'o', "FILE", "The new file for --disk, on a volume." },
+			{ "salvage", 's', NULL, "Go on past damage, and list the ranges that may be wrong." },
 			PROGRESS_OPTION),
 		.example = "csvadm vm restore /backup/web1\n"
 			   "csvadm vm restore /backup/web1/0003 --name web1-old",
 		.run = csv_cmd_vm_restore,
+	},
+	{
+		.name = "backup list",
+		.operands = "DIR",
+		.summary = "List the backups of a VM",
+		.details = "DIR is the folder that vm backup was given. The time is that of the data. The state is damaged "
+			   "only if a restore or a check has found that.",
+		.example = "csvadm backup list /backup/web1",
+		.run = csv_cmd_backup_list,
+	},
+	{
+		.name = "backup remove",
+		.operands = "DIR",
+		.summary = "Give up all backups in a folder",
+		.details = "It also deletes the checkpoint that the VM keeps for them. If it is interrupted, run it again.",
+		.options = CSV_OPTIONS(
+			{ "yes", 'y', NULL, "Do not ask for confirmation." },
+			{ "keep-files", 'k', NULL, "Delete only the checkpoint. The backups can still be restored." },
+			{ "vm", 'v', "VM", "The VM, if it has been renamed or its definition lies outside vms." }),
+		.example = "csvadm backup remove /backup/web1 --yes",
+		.run = csv_cmd_backup_remove,
 	},
 	{
 		.name = "vm move",

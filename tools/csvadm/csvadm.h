@@ -120,6 +120,8 @@ enum csv_err csv_cmd_vm_show(struct csv_call *c);
 enum csv_err csv_cmd_vm_checkpoint(struct csv_call *c);
 enum csv_err csv_cmd_vm_clone(struct csv_call *c);
 enum csv_err csv_cmd_vm_backup(struct csv_call *c);
+enum csv_err csv_cmd_backup_list(struct csv_call *c);
+enum csv_err csv_cmd_backup_remove(struct csv_call *c);
 enum csv_err csv_cmd_vm_restore(struct csv_call *c);
 enum csv_err csv_cmd_vm_move(struct csv_call *c);
 enum csv_err csv_cmd_vm_autostart(struct csv_call *c);

@@ -148,18 +148,23 @@ class Directory:
         with self.naming(name):
             return open(os.open(name, os.O_RDWR | os.O_CREAT | os.O_EXCL, mode, dir_fd=self.descriptor), "r+b")
 
-    def store(self, name: str, data: bytes, mode: int = 0o600) -> None:
-        """Creates or replaces a file in one durable step."""
+    @contextlib.contextmanager
+    def storing(self, name: str, mode: int = 0o600) -> Iterator[BinaryIO]:
+        """Creates or replaces a file in one durable step, at the end of the block."""
         draft = f".{name}.new"
         with self.naming(draft):
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(draft, dir_fd=self.descriptor)
             with self.create(draft, mode) as file:
-                file.write(data)
+                yield file
                 file.flush()
                 os.fsync(file.fileno())
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         self.rename(draft, name)
+
+    def store(self, name: str, data: bytes, mode: int = 0o600) -> None:
+        with self.storing(name, mode) as file:
+            file.write(data)
 
     def rename(self, old: str, new: str) -> None:
         """It is durable afterwards."""

@@ -7,13 +7,16 @@ agent     freezes a guest's filesystems for a checkpoint
 machine   the files of an existing VM, and its checkpoints
 own_checkpoints   those that backup and clone have made
 domains   the same for a libvirt domain
+sums      the checksums of a disk
 transfer  reads, writes and verifies disks through qemu-nbd
 folder    the folder of a new VM
 rewrite   the definition of a new VM
 archive   the folder that holds a VM's backups
 layers    reads a disk from a backup
+retention removes and merges old backups
+bases     the checkpoints that a VM keeps for its series
 owners    who owns a restored VM
 damage    finds and records damage in a backup
 brake     slows a guest that outwrites a move
-backup, restore, clone, move, mirror   the commands; mirror is the part of a move that a running QEMU does
+backup, restore, series, clone, move, mirror   the commands; mirror is the part of a move that a running QEMU does
 """

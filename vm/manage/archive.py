@@ -3,7 +3,6 @@
 
 A backup is written under the name NUMBER.part, and gets its number when it has been verified.
 """
-import array
 import contextlib
 import fcntl
 import json
@@ -16,16 +15,20 @@ from pathlib import Path
 from launch import directory
 from launch.directory import Directory
 from launch.errors import LaunchError
-from launch.files import Entry
 
 from . import owners
 from .context import Failure, Json
 from .machine import Part
+from .sums import Sums
 
 SERIES, MANIFEST = "csvfs-backup.json", "manifest.json"
+MERGING = "merging.json"  # the manifest of a backup that is being removed (retention.py)
+LOCK, READERS = ".lock", ".readers"  # A backup locks the first. A restore shares the second, and a merge locks it.
+NUMBER = "[0-9]{4,9}"
+TIME = "%Y-%m-%dT%H:%M:%SZ"
 SCHEMA = 1
 MODE = 0o666  # of new files. The umask makes it 0600, unless the folder has a default ACL.
-FILE_BYTES = 1 << 32  # the checksums of a disk of 64 TiB
+FILE_BYTES = 1 << 32
 JSON_BYTES = 1 << 26
 
 
@@ -85,11 +88,17 @@ def backing_name(link: Json, disk: str) -> str:
 
 
 def numbers(folder: Directory) -> list[int]:
-    return sorted(int(name) for name in folder.names() if re.fullmatch("[0-9]{4,9}", name))
+    return sorted(int(name) for name in folder.names() if re.fullmatch(NUMBER, name))
+
+
+def names(folder: Directory, merging: bool = False) -> list[str]:
+    """Of the backups that count, or of those that are being removed. The oldest comes first."""
+    return [name for name in map(name_of, numbers(folder))
+            if os.path.lexists(folder.inside / name / MERGING) == merging]
 
 
 class Backup:
-    """The manifest's "disks" has for each disk its size, its chain, and the checkpoint's file that it was read from.
+    """The manifest's "disks" has for each disk its size, its last known chain, and the file that it was read from.
 
     writers: the users other than root who can change what has been read so far.
     """
@@ -112,43 +121,48 @@ class Backup:
             raise damaged(self.path / name)
         return data
 
-    def sums(self, disk: str) -> "array.array[int]":
-        return array.array("I", self.read(f"{disk}.crc32"))
+    def sums(self, disk: str) -> Sums:
+        name = f"{disk}.crc32"
+        with reading(self.path / name):
+            entry = directory.regular(self.folder.follow(name))
+            self.writers |= owners.writers(entry)
+            with open(entry.handle, "rb") as file:
+                sums = Sums.read(file, self.manifest["disks"][disk]["size"])
+        if sums.file_bytes != entry.status.st_size or sums.crc() != self.manifest["files"][name]:
+            raise damaged(self.path / name)
+        return sums
 
-    def check_chain(self, disk: str, uncache: bool = False) -> list[tuple[Entry, str]]:
-        """The images that the disk needs must have their sizes. uncache: the page cache would hide damage.
 
-        Returns each image with the name of its backing file, the oldest first.
-        """
-        chain, name = self.manifest["disks"][disk]["chain"], f"{disk}.qcow2"
-        images, backing = [], ""
-        for link in chain:
-            image: Entry | None = None
-            with contextlib.suppress(OSError, LaunchError):
-                folder = self.folder if link is chain[-1] else Directory(self.series.follow(link["backup"]))
-                image = directory.regular(folder.follow(name))
-                self.writers |= owners.writers(folder.entry) | owners.writers(image)
-            if not image or image.status.st_size != link["bytes"]:
-                raise damaged((self.path if link is chain[-1] else self.series.path / link["backup"]) / name,
-                              "is missing or has another size, and this backup needs it")
-            if uncache:
-                with contextlib.suppress(OSError), open(image.handle, "rb") as file:
-                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-            images.append((image, backing))
-            backing = backing_name(link, disk)
-        return images
+@contextlib.contextmanager
+def reading_series(series: Directory) -> Iterator[None]:
+    """Waits for a merge, and keeps the next one away. A copy of the folder may have no such lock."""
+    with contextlib.ExitStack() as stack:
+        with contextlib.suppress(OSError, LaunchError):
+            fcntl.flock(stack.enter_context(open(series.file(READERS).handle, "rb")), fcntl.LOCK_SH)
+        yield
+
+
+@contextlib.contextmanager
+def keeping_readers_out(series: Directory) -> Iterator[None]:
+    with open(series.file(READERS).handle, "r+b") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise Failure("busy", f"another command reads {series.path}", "wait for it") from None
+        yield
 
 
 def open_series(held: Directory, vm: str) -> str:
     """Locks the folder until the process ends, and returns the random name under which its checkpoints are recorded."""
     folder = held.path
-    if not held.has(SERIES) and set(held.names()) - {".lock", f".{SERIES}.new", "lost+found"}:
+    if not held.has(SERIES) and set(held.names()) - {LOCK, READERS, f".{SERIES}.new", "lost+found"}:
         raise Failure("inval", f"{folder} holds other files than backups",
                       "give a new or empty folder, with one folder for each VM")
-    with contextlib.suppress(FileExistsError):
-        held.create(".lock").close()
+    for name in LOCK, READERS:
+        with contextlib.suppress(FileExistsError):
+            held.create(name, MODE if name == READERS else 0o600).close()
     try:
-        fcntl.flock(os.open(held.file(".lock").handle, os.O_RDWR), fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.flock(os.open(held.file(LOCK).handle, os.O_RDWR), fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         raise Failure("busy", f"another backup is being written to {folder}", "wait for it") from None
     if not held.has(SERIES):

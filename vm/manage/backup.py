@@ -2,11 +2,12 @@
 """csvadm vm backup.
 
 1. Remove what an interrupted run has left.  2. Take a checkpoint.  3. Write and verify what differs from the checkpoint
-of the last backup.  4. Give the backup its number.  5. Delete the last backup's checkpoint.
+of the last backup.  4. Give the backup its number.  5. Delete the last backup's checkpoint.  6. Apply the retention.
 
 So after a crash at any point, the newest complete backup still has its checkpoint.
 """
 import contextlib
+import errno
 import fnmatch
 import os
 import time
@@ -19,12 +20,18 @@ from launch.directory import Directory
 from launch.errors import LaunchError
 from launch.headers import XATTR_SNAPSHOT
 
-from . import archive, damage, machine, transfer
+from . import archive, damage, layers, machine, retention, transfer
 from .archive import Backup
+from .bases import Bases
 from .context import Context, Failure, Json, run
 from .machine import Held, Machine
 from .own_checkpoints import OwnCheckpoints
-from .transfer import Image, Range
+from .sums import Range, Sums, joined
+from .transfer import Image
+
+CHAIN_MAX = 200  # images. qemu-img needs a descriptor for each, and reads through all of them.
+PATH_MAX = 4096  # QEMU joins the names of the backing files, and does not shorten the result.
+SNAPSHOTS_AT = 60  # their number, in a qcow2 header
 
 
 def stamp(vm: Machine, held: Held) -> list[int]:
@@ -59,39 +66,58 @@ class Writer:
             raise Failure("checksum", f"{name} does not read back as it was written", "check the destination's storage")
         self.files[name] = zlib.crc32(data)
 
-    def changes(self, held: Held, size: int) -> list[Range]:
-        """Since the last backup. A Failure says why they are not known."""
+    def sound_chain(self, disk: str) -> list[Json]:
+        """That of the last backup. A Failure says why the new one may not build on it."""
+        assert self.last
+        if doubt := self.trust.doubt(self.last, disk):
+            raise Failure("damaged", doubt)
+        chain = layers.open_chain(self.last, disk).links()
+        oldest = os.fsencode(self.path) + b"".join(os.fsencode(f"/../{link['backup']}") for link in chain)
+        if len(chain) >= CHAIN_MAX or len(oldest) + len(f"/{disk}.qcow2") >= PATH_MAX:
+            raise Failure("inval", f"it would need {len(chain)} earlier ones, which is too many for qemu-img")
+        if self.context.request.get("verify") or chain != self.last.manifest["disks"][disk]["chain"]:
+            damage.verify(self.context, self.last, disk)
+        return chain
+
+    def changes(self, held: Held, size: int) -> tuple[list[Range], list[Json]]:
+        """Since the last backup, with its chain. A Failure says why they are not known."""
         assert self.last
         part, before = held.part, self.last.manifest["disks"].get(held.part.name)
-        name = self.base.get(str(Path(part.root, part.path)))
+        name = held.entry.path.name if held.read_only else self.base.get(str(Path(part.root, part.path)))
         if not name or not before:
             raise Failure("noent", "the checkpoint of the last backup is gone, or does not have this disk")
-        old = Held(part, held.beside(name), held.layers)
+        old = Held(part, held.beside(name), held.layers, held.backing)
         try:
             unchanged = before["source"] == stamp(self.vm, old)
         except (OSError, LaunchError):  # A parent is gone.
             unchanged = False
         if not unchanged or before["size"] != size or before["format"] != part.format:
             raise Failure("inval", "the disk has been resized, or a file that the last backup read has been changed")
-        if doubt := self.trust.doubt(self.last, part.name):
-            raise Failure("damaged", doubt)
-        self.last.check_chain(part.name)
-        if self.context.request.get("verify"):
-            damage.verify(self.context, self.last, part.name)
-        found = self.context.csvadm("clone", "diff", *(["--qcow2"] if part.format == "qcow2" else []),
-                                    old.view.path, held.view.path)
-        return transfer.joined(((each["offset"], each["offset"] + each["length"]) for each in found["ranges"]), size)
+        chain = self.sound_chain(part.name)
+        found = [] if held.read_only else self.context.csvadm(
+            "clone", "diff", *(["--qcow2"] if part.format == "qcow2" else []), old.view.path, held.view.path)["ranges"]
+        return joined(((each["offset"], each["offset"] + each["length"]) for each in found), size), chain
+
+    def add_sums(self, disk: str, sums: Sums) -> None:
+        name = f"{disk}.crc32"
+        with self.draft.storing(name, archive.MODE) as file:
+            sums.write(file)
+        self.files[name] = sums.crc()
+        with open(self.draft.file(name).handle, "rb") as file:
+            if Sums.read(file, sums.size).crc() != self.files[name]:
+                raise Failure("checksum", f"{name} does not read back as it was written",
+                              "check the destination's storage")
 
     def add_disk(self, held: Held) -> None:
         name, path = held.part.name, self.draft.inside / f"{held.part.name}.qcow2"
         state = stamp(self.vm, held)  # before the copy, so that the next backup notices a change during it
         with transfer.serve(held.image(), prefix=self.vm.prefix) as source:
             size = source.get_size()
-            changed, sums, chain = [(0, size)], transfer.new_sums(size), []
+            changed, sums = [(0, size)], Sums(size)
+            chain: list[Json] = []
             try:
                 if self.last:
-                    changed, sums = self.changes(held, size), self.last.sums(name)
-                    chain = self.last.manifest["disks"][name]["chain"]
+                    (changed, chain), sums = self.changes(held, size), self.last.sums(name)
             except Failure as failure:
                 if failure.code == "intr":
                     raise
@@ -104,7 +130,7 @@ class Writer:
                 written, read = transfer.copy(self.context, f"backing up {name}", source, target, changed, sums)
         directory.sync(self.draft.file(path.name))
         transfer.verify(self.context, name, image, written, sums)
-        self.add_file(f"{name}.crc32", sums.tobytes())
+        self.add_sums(name, sums)
         self.disks[name] = {"size": size, "format": held.part.format, "source": state,
                             "chain": [*chain, {"backup": self.path.name, "bytes": path.stat().st_size}]}
         self.rows[name] = {"disk": name, "kind": "incremental" if chain else "full", "size": size, "read_bytes": read,
@@ -120,17 +146,20 @@ class Writer:
             due = [held for held in disks if self.last and self.rows[held.part.name]["kind"] == "incremental"
                    and self.trust.doubt(self.last, held.part.name)]
 
-    def write(self, checkpoint: str) -> None:
+    def write(self, checkpoint: str | None, gaps: list[str]) -> None:
+        """Without a checkpoint, the caller keeps the VM stopped."""
         vm = self.vm
         self.draft = self.series.make(f"{self.path.name}.part")
-        parts = vm.at(checkpoint)
+        parts = vm.at(checkpoint) if checkpoint else vm.held
+        when = (vm.list_checkpoint(checkpoint)["checkpoints"][0]["time"] if checkpoint else
+                time.strftime(archive.TIME, time.gmtime()))
         self.add_disks([held for held in parts if held.part.kind == "disk"])
         for held in parts:
             if held.part.kind in ("nvram", "tpm", "boot"):
                 self.add_file(held.part.name, held.read())
         self.add_file("definition.ini" if vm.loaded else "domain.xml", vm.text)
         archive.write_json(self.draft, archive.MANIFEST, {
-            "vm": vm.name, "time": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()), "checkpoint": checkpoint,
+            "vm": vm.name, "time": when, "checkpoint": checkpoint, "left_out": gaps, "missing": list(vm.out_of_reach),
             "disks": self.disks, "files": self.files, "parts": [asdict(held.part) for held in vm.held],
             "rights": vm.rights, "sections": vm.sections, "series": self.trust.series, "token": self.token})
         self.context.interruptible = False
@@ -141,9 +170,9 @@ class Writer:
 
 
 def newest(context: Context, folder: Directory) -> Backup | None:
-    for number in archive.numbers(folder)[-1:]:
+    for name in archive.names(folder)[-1:]:
         try:
-            return Backup(folder, archive.name_of(number))
+            return Backup(folder, name)
         except Failure as failure:
             context.warnings.append(f"this backup is a full one: {failure}")
     return None
@@ -155,12 +184,41 @@ def tidy(own: OwnCheckpoints, folder: Directory, last: Backup | None) -> None:
     own.delete(keep=last.manifest["checkpoint"] if last else None)
 
 
+def has_snapshots(held: Held) -> bool:
+    with open(held.entry.handle, "rb") as file:
+        return any(os.pread(file.fileno(), 4, SNAPSHOTS_AT))
+
+
+def find_gaps(context: Context, vm: Machine) -> list[str]:
+    """What the backup will not hold. For a disk, the administrator has to accept that."""
+    disks = [(held.entry.path.name, "is shared, is a LUN or is not on a volume") for held in vm.of_kind("shared")]
+    disks += [(f"the disk {device}", why) for device, why in vm.out_of_reach.items()]
+    for disk, why in disks:
+        if not context.request.get("partial"):
+            raise Failure("inval", f"{disk} {why}", "add --partial to leave it out")
+    gaps = [*(f"{disk}, which {why}" for disk, why in disks), *vm.other_gaps,
+            *(f"the internal snapshots of {held.entry.path.name}" for held in vm.of_kind("disk")
+              if held.part.format == "qcow2" and has_snapshots(held)),
+            *(f"the CD {held.entry.path.name}" for held in vm.of_kind("cdrom"))]
+    context.warnings += [f"the backup does not hold {gap}" for gap in gaps if not gap.startswith("the CD ")]
+    return gaps
+
+
+def take_checkpoint(vm: Machine, own: OwnCheckpoints, number: int) -> str | None:
+    """None: the volume is full, and the VM stays stopped until the command ends."""
+    try:
+        return own.create(f"backup-{number}")
+    except (Failure, OSError) as error:
+        is_full = error.code == "nospc" if isinstance(error, Failure) else error.errno == errno.ENOSPC
+        if not is_full or not vm.hold_stopped():
+            raise
+    vm.context.warnings.append("the volume has no space for a checkpoint, so the next backup will be a full one")
+    return None
+
+
 def main(context: Context, dest: str) -> Json:
     vm, path = machine.find(context), Path(dest).absolute()
-    for held in vm.of_kind("shared"):
-        if not context.request.get("partial"):
-            raise Failure("inval", f"{held.entry.path.name} is shared, is a LUN or is not on a volume",
-                          "add --partial to leave it out")
+    gaps = find_gaps(context, vm)
     path.mkdir(exist_ok=True)
     folder = Directory.at(path)
     series = archive.open_series(folder, vm.name)
@@ -174,11 +232,17 @@ def main(context: Context, dest: str) -> Json:
     writer = Writer(vm, folder, archive.name_of(number), last if keeps and not context.request.get("full") else None,
                     damage.Trust(vm, series))
     try:
-        checkpoint = context.request.get("checkpoint") or own.create(f"backup-{number}")
-        writer.write(checkpoint)
+        checkpoint = context.request.get("checkpoint") or take_checkpoint(vm, own, number)
+        writer.write(checkpoint, gaps)
     finally:
         with context.undoing():
             tidy(own, folder, (Backup(folder, writer.path.name) if writer.path.exists() else last) if keeps else None)
+    with context.undoing():
+        bases = Bases(vm)
+        bases.tidy(series)
+        bases.note(series, Backup(folder, writer.path.name), checkpoint if checkpoint in own.recorded() else None)
+    context.interruptible = True
+    removed = retention.apply(context, folder)
     return {"vm": vm.name, "backup": str(writer.path),
             "checkpoint": checkpoint if keeps or context.request.get("checkpoint") else None,
-            "disks": list(writer.rows.values())}
+            "disks": list(writer.rows.values()), "left_out": gaps, "removed": removed}

@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """What csvadm asks. Each answer is one JSON object, with the key "error" if the command has failed.
 
-clone|backup|restore|move REQUEST OPERAND   REQUEST is JSON
-domain NAME                                 the files that a libvirt domain writes
-freeze MANAGER NAME SOCKET                  see agent.py
+clone|backup|restore|series|move REQUEST OPERAND   REQUEST is JSON
+domain NAME                                        the files that a libvirt domain writes
+freeze MANAGER NAME SOCKET                         see agent.py
 """
 import ctypes
 import errno

@@ -1,7 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvadm vm clone. A checkpoint gives the instant, and is deleted afterwards."""
 import contextlib
-import errno
 import os
 from collections.abc import Iterator
 from dataclasses import replace
@@ -66,26 +65,9 @@ def write_small(vm: Machine, held: Held, new: Folder) -> None:
     new.write(held.part, b"" if held.part.kind == "tpm" and vm.context.request.get("new-tpm") else held.read())
 
 
-def hold_stopped(vm: Machine) -> bool:
-    """Keeps the VM from starting until this process ends. False: it runs."""
-    taken = []
-    try:
-        for held in vm.of_kind("disk"):
-            view = held.view
-            if not os.statvfs(view.handle).f_flag & os.ST_RDONLY:
-                taken.append(os.open(view.handle, os.O_RDWR))
-    except OSError as error:
-        for descriptor in taken:
-            os.close(descriptor)
-        if error.errno != errno.EBUSY:
-            raise
-        return False
-    return True
-
-
 def copy_parts(vm: Machine, new: Folder) -> None:
     """Full copies on another volume. A stopped VM needs no checkpoint, which a snapshot might be unable to take."""
-    stopped = not vm.context.request.get("checkpoint") and hold_stopped(vm)
+    stopped = not vm.context.request.get("checkpoint") and vm.hold_stopped()
     with contextlib.nullcontext(vm.held) if stopped else instant(vm, new.name) as parts:
         for held in parts:
             if held.part.kind == "disk":

@@ -16,23 +16,34 @@ from launch.directory import Directory
 from launch.errors import LaunchError
 from launch.headers import XATTR_SERIES
 
-from . import archive, transfer
+from . import archive, layers, transfer
 from .archive import Backup
 from .context import Context, Failure
-from .layers import Layer, Layers
 from .machine import Machine
+from .sums import Range, Sums, joined
 
 MARKER = "damaged"  # for the whole backup; followed by .DISK for one disk
+WAYS_OUT = "find a sound backup with --check, or restore the rest with --salvage"
 CODES = ("damaged", "io")  # An I/O error may be the volume's, but that costs only one full backup.
+
+
+def marked_link(backup: Backup, disk: str) -> str | None:
+    """The first backup in the disk's chain that has a marker."""
+    for link in backup.manifest["disks"][disk]["chain"]:
+        if any((backup.path.parent / link["backup"] / name).exists() for name in (MARKER, f"{MARKER}.{disk}")):
+            return str(link["backup"])
+    return None
+
+
+def is_marked(backup: Backup) -> bool:
+    return any(marked_link(backup, disk) for disk in backup.manifest["disks"])
 
 
 class Trust:
     """The caller holds the lock of the series."""
 
     def __init__(self, vm: Machine, series: str) -> None:
-        folder = vm.of_kind("disk")[0].entry.parent
-        assert folder
-        self.folder, self.series = folder, series
+        self.folder, self.series = vm.home, series
 
     def token(self) -> str:
         with contextlib.suppress(OSError):
@@ -49,9 +60,8 @@ class Trust:
 
     def doubt(self, backup: Backup, disk: str) -> str | None:
         """Why no backup of this disk may build on the given one."""
-        for link in backup.manifest["disks"][disk]["chain"]:
-            if any((backup.path.parent / link["backup"] / name).exists() for name in (MARKER, f"{MARKER}.{disk}")):
-                return f"a check has found damage in {link['backup']} or an earlier backup"
+        if name := marked_link(backup, disk):
+            return f"a check has found damage in {name} or an earlier backup"
         if not (token := self.token()) or token != backup.manifest.get("token"):
             return "a check has found damage in an earlier backup, or the VM's folder has no record of the last one"
         return None
@@ -61,7 +71,7 @@ def newest_readable(series: Directory, name: str) -> Backup | None:
     """Of this backup and those beside it."""
     names = [name]
     with contextlib.suppress(OSError):
-        names += map(archive.name_of, archive.numbers(series))
+        names += archive.names(series)
     for each in reversed(names):
         with contextlib.suppress(Failure):
             return Backup(series, each)
@@ -96,9 +106,9 @@ def record(context: Context, series: Directory, name: str, failure: Failure) -> 
     if unwritten and not cleared:
         failure.hint = f"make the next backup with --full, because this cannot be recorded: {unwritten}"
     elif not cleared and failure.code == "damaged":
-        failure.hint = "find a sound backup with --check; if this folder is a copy, make the next backup with --full"
+        failure.hint = f"{WAYS_OUT}; if this folder is a copy, make the next backup with --full"
     elif failure.code == "damaged":
-        failure.hint = "find a sound backup with --check; no new backup will build on this one, even without --full"
+        failure.hint = f"{WAYS_OUT}; no new backup will build on this one, even without --full"
 
 
 @contextlib.contextmanager
@@ -112,20 +122,32 @@ def recording(context: Context, series: Directory, name: str) -> Iterator[None]:
         raise
 
 
-def read_disk(context: Context, backup: Backup, disk: str, target: Any = None) -> None:
+def read_disk(context: Context, backup: Backup, disk: str, target: Any = None) -> Sums:
     """Checks all that a restore needs of the chain. target: a libnbd handle of an empty disk, which gets the data."""
-    images = backup.check_chain(disk, uncache=True)
-    size, sums = backup.manifest["disks"][disk]["size"], backup.sums(disk)
-    path, ranges = backup.path / f"{disk}.qcow2", transfer.in_use(sums, size)
-    with contextlib.ExitStack() as files:
-        with archive.reading(path):
-            source = Layers([Layer(image, files.enter_context(open(image.handle, "rb")), size, backing)
-                             for image, backing in reversed(images)], size)
-        if not target:
-            ranges = transfer.joined(sorted([*ranges, *source.stored()]), size)
-        wrong = transfer.check(context, f"{'restoring' if target else 'checking'} {disk}", source, ranges, sums, target)
-    if wrong is not None:
-        raise archive.damaged(path, f"or a backing file of it is damaged at the disk's byte {wrong}")
+    source, sums = layers.open_chain(backup, disk), backup.sums(disk)
+    for layer in source.layers:  # The page cache would hide damage.
+        os.posix_fadvise(layer.descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
+    ranges = sums.in_use() if target else joined(sorted([*sums.in_use(), *source.stored()]), sums.size)
+    action = f"{'restoring' if target else 'checking'} {disk}"
+    if wrong := transfer.check(context, action, source, ranges, sums, target):
+        raise archive.damaged(backup.path / f"{disk}.qcow2",
+                              f"or a backing file of it is damaged at the disk's byte {wrong[0][0]}")
+    return sums
+
+
+def salvage_disk(context: Context, backup: Backup, disk: str, target: Any) -> tuple[Sums, list[Range]]:
+    """Writes whatever can be read. Returns the checksums of that, and the ranges that are wrong or unverified."""
+    source = layers.open_chain(backup, disk, lenient=True)
+    try:
+        sums = backup.sums(disk)
+        ranges, unknown = sums.in_use(), []
+    except Failure as failure:
+        if failure.code not in CODES:
+            raise
+        context.warnings.append(f"{disk} cannot be verified, because {failure}")
+        sums, ranges, unknown = Sums(source.size), source.stored(), [(0, source.size)]
+    wrong = transfer.check(context, f"restoring {disk}", source, ranges, sums, target, go_on=True)
+    return sums, unknown or wrong
 
 
 def verify(context: Context, backup: Backup, disk: str) -> None:

@@ -1,14 +1,35 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Asks libvirt about a domain."""
 import os
+from dataclasses import dataclass
 from pathlib import Path
 from xml.etree import ElementTree
 
+from launch.files import Entry
 from libvirt_hook import domain
 
-from .context import Context, Json, run
+from .context import Context, Failure, Json, run
+from .transfer import Image
 
 TPM_STATES = Path("/var/lib/libvirt/swtpm")
+BOOT_FILES = {"firmware": "os/loader", "kernel": "os/kernel", "initrd": "os/initrd", "dtb": "os/dtb"}
+# The devices that come from the XML of the running domain, and those whose content lies outside its disks.
+LIVE_DEVICES, HOST_DEVICES = ("disk", "lease", "interface", "hostdev"), ("hostdev", "filesystem")
+
+
+@dataclass
+class Backing:
+    """files: the path and format of each, the nearest first; complete: or libvirt reads the last one's header."""
+    files: list[tuple[Path, str]]
+    complete: bool
+
+    def under(self, top: Path, driver: str) -> Image:
+        image = None
+        for path, kind in reversed([(top, driver), *self.files]):
+            file: Entry | Path = Entry(None, str(path), str(path)) if image or self.complete else path
+            image = Image(file, kind, backing=image)
+        assert image
+        return image
 
 
 def virsh(*words: str) -> str:
@@ -24,6 +45,71 @@ def tpm_state(xml: ElementTree.Element) -> Path | None:
     if xml.find("devices/tpm/backend[@type='emulator']") is None:
         return None
     return (TPM_STATES / xml.findtext("uuid", "") / "tpm2").resolve()
+
+
+def attribute(device: ElementTree.Element, tag: str, name: str, default: str = "") -> str:
+    element = device.find(tag)
+    return default if element is None else element.get(name, default)
+
+
+def device_of(disk: ElementTree.Element) -> str:
+    return attribute(disk, "target", "dev")
+
+
+def is_read_only(disk: ElementTree.Element) -> bool:
+    """The writes to a transient disk go to an overlay that ends with the domain."""
+    return disk.find("readonly") is not None or disk.find("transient") is not None
+
+
+def backing_of(disk: ElementTree.Element) -> Backing:
+    found, layer = [], disk.find("backingStore")
+    while layer is not None and (source := layer.find("source")) is not None:
+        if not (path := domain.source_path(source)):
+            raise Failure("inval", f"a backing file of the disk {device_of(disk)} is of the type {layer.get('type')}",
+                          "copy its data into the disk with virsh blockpull")
+        found.append((Path(path), attribute(layer, "format", "type", "raw")))
+        layer = layer.find("backingStore")
+    return Backing(found, layer is not None)
+
+
+def platform_files(xml: ElementTree.Element) -> dict[str, str]:
+    """By the names of their parts in a backup."""
+    named = {"nvram": domain.disks(xml).get("nvram"), "nvram-template": attribute(xml, "os/nvram", "template"),
+             **{part: xml.findtext(place) for part, place in BOOT_FILES.items()}}
+    return {part: path for part, path in named.items() if path}
+
+
+def identity_of(device: ElementTree.Element) -> tuple[str, ...]:
+    """What tells a device from the others of a domain, whether that runs or not."""
+    if device.tag == "hostdev":
+        return device.tag, *(str(sorted(each.attrib.items())) for each in device.iterfind("source/address"))
+    name = {"disk": device_of(device), "lease": device.findtext("key", "")}.get(device.tag)
+    return device.tag, name or attribute(device, "mac", "address")
+
+
+def as_it_runs(name: str, live: ElementTree.Element) -> tuple[bytes, list[str]]:
+    """The definition with the devices that the domain has now, and what a backup of that lacks.
+
+    The XML of a running domain also has this host's processor, ports and labels, so it is not taken as a whole.
+    """
+    xml = read(name, "--inactive", "--security-info")
+    devices, = xml.findall("devices")
+    gaps = [f"what its {each.tag} device leads to" for each in live.iterfind("devices/*") if each.tag in HOST_DEVICES]
+    if "id" not in live.attrib:
+        return ElementTree.tostring(xml, encoding="utf-8"), gaps
+    running = {identity_of(each): each for each in read(name, "--migratable", "--security-info").iterfind("devices/*")
+               if each.tag in LIVE_DEVICES}
+    for defined in [each for each in devices if each.tag in LIVE_DEVICES]:
+        now = running.pop(identity_of(defined), None)
+        if now is None:
+            gaps.append(f"the {' '.join(identity_of(defined))[:60]}, which the domain gets only at its next start")
+            devices.remove(defined)
+        elif defined.tag in ("disk", "lease"):
+            devices[list(devices).index(defined)] = now
+    for plugged in running.values():
+        plugged[:] = [child for child in plugged if child.tag != "address" or child.get("type") != "pci"]
+        devices.append(plugged)
+    return ElementTree.tostring(xml, encoding="utf-8"), gaps
 
 
 def main(_: Context, name: str) -> Json:

@@ -24,6 +24,7 @@ from launch.headers import XATTR_COPY
 from . import rewrite, transfer
 from .context import Context, Failure, Json, run
 from .machine import ACL, SMALL_BYTES, TPM_FILE, Held, Part
+from .sums import Sums
 from .transfer import Image
 
 LOCK, RECORD, DRAFT = ".unfinished", ".unfinished.json", ".definition"
@@ -229,7 +230,7 @@ class Folder:
         name = held.entry.path.name
         with transfer.serve(held.image(), prefix=prefix) as source:
             size = source.get_size()
-            image, sums = self.make_disk(held.part, size), transfer.new_sums(size)
+            image, sums = self.make_disk(held.part, size), Sums(size)
             with transfer.serve(image, writes=True) as target:
                 written, _ = transfer.copy(self.context, f"copying {name}", source, target, [(0, size)], sums)
         transfer.verify(self.context, name, image, written, sums)

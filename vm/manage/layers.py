@@ -2,17 +2,25 @@
 """Reads a disk from the qcow2 images of a backup (QEMU: docs/interop/qcow2).
 
 QEMU opens the backing file and the data file that a header names, and a user may be able to change a backup at any
-moment. So root never lets QEMU read one. This reader follows no name, and accepts only what vm backup writes.
+moment. So root never lets QEMU read one. This reader follows a name only to the same disk in another backup of the
+series, and accepts only what vm backup and qemu-img rebase write.
 """
+import contextlib
 import os
+import re
+import resource
 import struct
 from collections.abc import Iterator
-from typing import BinaryIO
 
+from launch import directory
+from launch.directory import Directory
+from launch.errors import LaunchError
 from launch.files import Entry
 
-from . import archive, transfer
-from .transfer import UNIT, Range
+from . import archive, owners
+from .archive import Backup
+from .context import Failure, Json
+from .sums import UNIT, ZEROS, Range, joined, ranges_of
 
 # The magic, the version, the backing file's offset and length, the cluster's bits, the size, the encryption, the
 # entries and offset of the first-level table, and the incompatible features.
@@ -22,58 +30,120 @@ OFFSET, READS_ZEROS, COMPRESSED = (1 << 56) - 512, 1, 1 << 62
 
 
 class Layer:
-    """backing: the name that the header must have, so that qemu-img reads the same disk."""
+    """One image. backup: the name of its folder; below: that of its backing file's folder, or empty."""
 
-    def __init__(self, entry: Entry, file: BinaryIO, size: int, backing: str) -> None:
-        self.path, self.file = entry.path, file
-        magic, version, name_at, name_length, bits, found_size, encryption, tables, tables_at, features = HEADER.unpack(
-            self.read(0, HEADER.size))
-        needed = -(-size // (UNIT * ENTRIES))
-        if (magic, version, bits, found_size) != (b"QFI\xfb", 3, 16, size) or encryption or tables < needed:
-            raise archive.damaged(self.path, "has a damaged header")
-        if features or self.read(name_at, min(name_length, UNIT) if name_at else 0) != backing.encode():
-            raise archive.damaged(self.path, "names another backing file or a data file, or has a damaged header")
-        self.tables = [value & OFFSET for value in struct.unpack(f">{needed}Q", self.read(tables_at, 8 * needed))]
-        self.cached: tuple[int, tuple[int, ...]] = 0, (0,) * ENTRIES
+    def __init__(self, entry: Entry, backup: str, size: int) -> None:
+        self.descriptor = -1
+        self.entry, self.backup, self.size = entry, backup, size
+        with archive.reading(entry.path):
+            self.descriptor = os.open(directory.regular(entry).handle, os.O_RDONLY)
+        magic, version, name_at, name_length, bits, found_size, encryption, tables, self.tables_at, features = (
+            HEADER.unpack(self.read(0, HEADER.size)))
+        self.ntables = -(-size // (UNIT * ENTRIES))
+        if (magic, version, bits, found_size) != (b"QFI\xfb", 3, 16, size) or encryption or tables < self.ntables:
+            raise archive.damaged(entry.path, "has a damaged header")
+        name = os.fsdecode(self.read(name_at, min(name_length, UNIT) if name_at else 0))
+        below = re.fullmatch(rf"(\.\./({archive.NUMBER})/{re.escape(entry.path.name)})?", name)
+        if features or not below:
+            raise archive.damaged(entry.path, "names another backing file or a data file, or has a damaged header")
+        self.below = below[2] or ""
+
+    def __del__(self) -> None:
+        if self.descriptor >= 0:
+            os.close(self.descriptor)
 
     def read(self, offset: int, length: int) -> bytes:
-        with archive.reading(self.path):
-            return os.pread(self.file.fileno(), length, min(offset, OFFSET)).ljust(length, b"\0")
+        with archive.reading(self.entry.path):
+            return os.pread(self.descriptor, length, min(offset, OFFSET)).ljust(length, b"\0")
 
-    def table(self, number: int) -> tuple[int, ...]:
-        if (offset := self.tables[number]) != self.cached[0]:
-            self.cached = offset, struct.unpack(f">{ENTRIES}Q", self.read(offset, UNIT) if offset else bytes(UNIT))
-        return self.cached[1]
+    def table(self, number: int) -> dict[int, int]:
+        """The entries of a second-level table for the units that the backing file does not supply."""
+        offset = int.from_bytes(self.read(self.tables_at + 8 * number, 8), "big") & OFFSET
+        entries = struct.unpack(f">{ENTRIES}Q", self.read(offset, UNIT)) if offset else ()
+        return {index: entry for index, entry in enumerate(entries, number * ENTRIES)
+                if entry & (OFFSET | READS_ZEROS | COMPRESSED)}
 
-    def unit(self, index: int) -> bytes | None:
-        """None: the backing file has it."""
-        entry = self.table(index // ENTRIES)[index % ENTRIES]
+    def unit(self, entry: int) -> bytes:
         if entry & COMPRESSED:
-            raise archive.damaged(self.path)
-        if entry & READS_ZEROS:
-            return transfer.ZEROS
-        return self.read(entry & OFFSET, UNIT) if entry & OFFSET else None
+            raise archive.damaged(self.entry.path)
+        return ZEROS if entry & READS_ZEROS else self.read(entry & OFFSET, UNIT)
 
-    def stored(self) -> Iterator[Range]:
-        for number in (number for number, offset in enumerate(self.tables) if offset):
-            for index, entry in enumerate(self.table(number), number * ENTRIES):
-                if entry and entry != READS_ZEROS:
-                    yield index * UNIT, (index + 1) * UNIT
+    def stored(self, zeros: bool = False) -> list[Range]:
+        """The ranges for which it has data. zeros: also those in which it hides the backing file's data."""
+        offsets = struct.unpack(f">{self.ntables}Q", self.read(self.tables_at, 8 * self.ntables))
+        return ranges_of((index for number, offset in enumerate(offsets) if offset
+                          for index, entry in self.table(number).items() if zeros or entry != READS_ZEROS), self.size)
 
 
 class Layers:
-    """Stands in for a libnbd handle as the source of transfer.check(). layers: the newest first."""
+    """Stands in for a libnbd handle as the source of a transfer. layers: the newest first.
 
-    def __init__(self, layers: list[Layer], size: int) -> None:
-        self.layers, self.size = layers, size
+    lenient: a unit that cannot be read gives zeros, so that its checksum reports it.
+    """
+
+    def __init__(self, layers: list[Layer], size: int, lenient: bool = False) -> None:
+        self.layers, self.size, self.lenient = layers, size, lenient
+        self.number = -1
+        self.table: dict[int, tuple[Layer, int]] = {}
+
+    @contextlib.contextmanager
+    def reading(self) -> Iterator[None]:
+        try:
+            yield
+        except Failure as failure:
+            if not self.lenient or failure.code == "intr":
+                raise
 
     def unit(self, index: int) -> bytes:
-        return next(filter(None, (layer.unit(index) for layer in self.layers)), transfer.ZEROS)
+        if self.number != index // ENTRIES:
+            self.number, self.table = index // ENTRIES, {}
+            for layer in reversed(self.layers):
+                with self.reading():
+                    self.table |= {unit: (layer, entry) for unit, entry in layer.table(self.number).items()}
+        with self.reading():
+            if found := self.table.get(index):
+                return found[0].unit(found[1])
+        return ZEROS
 
     def pread(self, length: int, offset: int) -> bytes:
         assert offset % UNIT == 0 and offset + length <= self.size
         return b"".join(map(self.unit, range(offset // UNIT, -(-(offset + length) // UNIT))))[:length]
 
     def stored(self) -> list[Range]:
-        """The ranges for which any layer has data, in no order."""
-        return [each for layer in self.layers for each in transfer.joined(layer.stored(), self.size)]
+        """The ranges for which any layer has data."""
+        return joined(sorted(each for layer in self.layers for each in layer.stored()), self.size)
+
+    def links(self) -> list[Json]:
+        """The chain as a manifest records it."""
+        return [{"backup": layer.backup, "bytes": layer.entry.status.st_size} for layer in reversed(self.layers)]
+
+
+def open_layer(backup: Backup, name: str, disk: str) -> Layer:
+    """The image of the disk in the backup `name`, which is `backup` or lies beside it."""
+    try:
+        folder = backup.folder if name == backup.path.name else Directory(backup.series.follow(name))
+        image = directory.regular(folder.follow(f"{disk}.qcow2"))
+    except (OSError, LaunchError):
+        raise archive.damaged(backup.series.path / name / f"{disk}.qcow2",
+                              "is missing, and this backup needs it") from None
+    backup.writers |= owners.writers(folder.entry) | owners.writers(image)
+    return Layer(image, name, backup.manifest["disks"][disk]["size"])
+
+
+def open_chain(backup: Backup, disk: str, lenient: bool = False) -> Layers:
+    """The images that their headers name. lenient: the manifest's chain bridges one that cannot be opened."""
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    recorded = [link["backup"] for link in backup.manifest["disks"][disk]["chain"][:-1]] + [backup.path.name]
+    layers, name, seen = [], backup.path.name, set()
+    while name and name not in seen:
+        seen.add(name)
+        try:
+            layers.append(open_layer(backup, name, disk))
+            name = layers[-1].below
+        except Failure as failure:
+            if not lenient or failure.code == "intr":
+                raise
+            name = dict(zip(recorded[1:], recorded)).get(name, "")
+    if name and not lenient:
+        raise archive.damaged(layers[-1].entry.path, "names a later backup as its backing file")
+    return Layers(layers, backup.manifest["disks"][disk]["size"], lenient)

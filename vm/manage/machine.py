@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """An existing VM: its files, and its checkpoints."""
 import contextlib
+import errno
 import hashlib
 import os
 import stat
@@ -65,10 +66,15 @@ class Part:
 
 @dataclass
 class Held:
-    """A part as it is now, or in a checkpoint. entry: never a view; layers: empty for a libvirt domain."""
+    """A part as it is now, or in a checkpoint. entry: never a view; layers: empty for a libvirt domain.
+
+    backing: what a domain's XML says of the files below; read_only: a disk that never changes, so no checkpoint has it.
+    """
     part: Part
     entry: Entry
     layers: list[Layer] = field(default_factory=list)
+    backing: domains.Backing | None = None
+    read_only: bool = False
 
     @property
     def view(self) -> Entry:
@@ -80,7 +86,7 @@ class Held:
     def image(self) -> Image:
         driver = "qcow2" if self.part.format == "qcow2" else "raw"
         if not self.layers:
-            return Image(self.view.path, driver)
+            return self.backing.under(self.view.path, driver) if self.backing else Image(self.view.path, driver)
         backing = None
         for layer in reversed(self.layers[1:]):
             backing = Image(layer.file.entry, layer.format, layer.size, backing)
@@ -100,7 +106,10 @@ class Held:
 
 @dataclass
 class Machine:
-    """text: its definition or XML; rights: of the definition and of its folder; loaded: None for a libvirt domain."""
+    """text: its definition or XML; rights: of the definition and of its folder; loaded: None for a libvirt domain.
+
+    out_of_reach: why a backup cannot copy a domain's disk, by its device; other_gaps: what else it does not hold.
+    """
     context: Context
     name: str
     text: bytes
@@ -108,9 +117,22 @@ class Machine:
     held: list[Held]
     sections: Json = field(default_factory=dict)
     loaded: Definition | None = None
+    out_of_reach: dict[str, str] = field(default_factory=dict)
+    other_gaps: list[str] = field(default_factory=list)
+    listed: dict[str, Json] = field(default_factory=dict)
 
     def of_kind(self, *kinds: str) -> list[Held]:
         return [held for held in self.held if held.part.kind in kinds]
+
+    @property
+    def own_disks(self) -> list[Held]:
+        """Those that a checkpoint covers."""
+        return [held for held in self.of_kind("disk") if not held.read_only]
+
+    @property
+    def home(self) -> Entry:
+        """The folder of the first disk, which has the records of the VM's backups."""
+        return Directory.of(self.own_disks[0].entry).entry
 
     @property
     def prefix(self) -> list[str]:
@@ -120,7 +142,7 @@ class Machine:
     @property
     def makes_chains(self) -> bool:
         """Whether a new checkpoint would be no clone (tools/csvadm/vm/checkpoint.c)."""
-        disks = self.of_kind("disk")
+        disks = self.own_disks
         return (any(headers.XATTR_CHECKPOINT in os.listxattr(disk.entry.handle) for disk in disks)
                 or "clones" not in self.context.csvadm("volume", "info", disks[0].part.root)["features"])
 
@@ -133,16 +155,37 @@ class Machine:
         return {each["name"]: each["state"] for each in self.checkpoint("list")["checkpoints"]}
 
     def create_checkpoint(self, name: str) -> None:
-        for disk in self.of_kind("disk"):
+        for disk in self.own_disks:
             shares = any(key.startswith(headers.XATTR_SNAPSHOT_RECORD) for key in os.listxattr(disk.entry.handle))
             if disk.part.reserved and not shares and not self.context.request.get("thin") and not self.makes_chains:
                 raise Failure("inval", f"the space of {disk.entry.path.name} is reserved, but while it shares blocks a"
                                        " full volume can pause the VM", "add --thin to accept that")
         self.checkpoint("create", name, "--thin", *self.context.flags("partial", "no-freeze"))
 
+    def hold_stopped(self) -> bool:
+        """Keeps the VM from starting until this process ends. False: it runs."""
+        taken = []
+        try:
+            for held in self.own_disks:
+                view = held.view
+                if not os.statvfs(view.handle).f_flag & os.ST_RDONLY:
+                    taken.append(os.open(view.handle, os.O_RDWR))
+        except OSError as error:
+            for descriptor in taken:
+                os.close(descriptor)
+            if error.errno != errno.EBUSY:
+                raise
+            return False
+        return True
+
+    def list_checkpoint(self, checkpoint: str) -> Json:
+        if checkpoint not in self.listed:
+            self.listed[checkpoint] = self.checkpoint("list", checkpoint)
+        return self.listed[checkpoint]
+
     def files_of(self, checkpoint: str) -> dict[str, str]:
         """The name of each of its files, by the path of the live one."""
-        listed = self.checkpoint("list", checkpoint)
+        listed = self.list_checkpoint(checkpoint)
         if listed["checkpoints"][0]["state"] == "damaged":
             raise Failure("damaged", f"a file of the checkpoint {checkpoint} is incomplete or was written",
                           "choose another checkpoint")
@@ -155,9 +198,11 @@ class Machine:
         names, found = self.files_of(checkpoint), []
         for held in self.held:
             if name := names.pop(str(held.entry.path), None):
-                held = Held(held.part, held.beside(name), held.layers)
+                # The XML describes the disk as it is now, and an older checkpoint may have another backing file.
+                held = Held(held.part, held.beside(name), held.layers,
+                            None if self.context.request.get("checkpoint") else held.backing)
                 self.check_backing(held)
-            elif held.part.kind == "disk":
+            elif held.part.kind == "disk" and not held.read_only:
                 raise Failure("inval", f"{held.entry.path.name} is not part of the checkpoint {checkpoint}")
             found.append(held)
         for path in names:
@@ -173,7 +218,9 @@ class Machine:
             return list(map(Path, ask("container", held.entry.path)["container"]["parents"]))
         if held.layers or held.part.format != "qcow2":
             return [layer.file.path for layer in held.layers[1:]]
-        found = [held.entry.path]
+        found = [held.entry.path, *(path for path, _ in held.backing.files)] if held.backing else [held.entry.path]
+        if held.backing and held.backing.complete:
+            return found[1:]
         while (overlay := ask("overlays", found[-1])["overlays"][0]) and Path(overlay["backing"]) not in found:
             found.append(Path(overlay["backing"]))
         return found[1:]
@@ -229,33 +276,53 @@ def of_definition(context: Context, path: Path, runs: bool, own: Resolver | None
                    held, answer["sections"], loaded)
 
 
+def hold_domain_disk(context: Context, xml: ElementTree.Element, disk: ElementTree.Element, given: str,
+                     name: str) -> Held:
+    device, path = domains.device_of(disk), Path(os.path.realpath(given))
+    stored = path.with_name(path.name.removesuffix(VIEW_SUFFIX))
+    root, kind = files.csvfs_mount(stored), domains.attribute(disk, "driver", "type", "raw")
+    if not stored.exists() or kind not in ("raw", "qcow2"):
+        raise Failure("inval", f"the disk {device} of {xml.findtext('name')} is missing, or is neither raw nor qcow2")
+    entry = Directory.at(stored.parent).find(stored.name)
+    if root:
+        directory.regular(entry)
+    sector_size = (domain_direct.sector_size(path, context.node) if disk.get("type") == "vhostuser" else
+                   int(domains.attribute(disk, "blockio", "logical_block_size", "512")))
+    held = hold(name, [device], "disk" if root and given not in domain.shareable_disks(xml) else "shared", entry,
+                root or Path("/"), format=container_format(stored) if stored != path else kind, sector_size=sector_size)
+    held.backing = domains.backing_of(disk) if kind == "qcow2" else None
+    held.read_only = domains.is_read_only(disk)
+    return held
+
+
 def of_domain(context: Context, name: str, xml: ElementTree.Element) -> Machine:
-    held, shareable = [], domain.shareable_disks(xml)
-    for device, given in domain.lasting_disks(xml).items():
-        path = Path(os.path.realpath(given))
-        stored = path.with_name(path.name.removesuffix(VIEW_SUFFIX))
-        root = files.csvfs_mount(stored)
-        entry = Directory.at(stored.parent).find(stored.name) if stored.exists() else None
-        if entry and root:
-            directory.regular(entry)
-        if device == "nvram":
-            held += [hold("nvram", [device], "nvram", entry, root or Path("/"))] if entry else []
-            continue
-        driver = xml.find(f"devices/disk/target[@dev='{device}']/../driver")
-        kind = driver.get("type", "raw") if driver is not None else "raw"
-        if not entry or kind not in ("raw", "qcow2"):
-            raise Failure("inval", f"the disk {device} of {name} is missing, or is neither raw nor qcow2")
-        sectors = xml.find(f"devices/disk/target[@dev='{device}']/../blockio")
-        sector_size = int(sectors.get("logical_block_size", 512)) if sectors is not None else 512
-        if xml.find(f"devices/disk[@type='vhostuser']/target[@dev='{device}']") is not None:
-            sector_size = domain_direct.sector_size(path, context.node)
-        held.append(hold(f"disk{sum(each.part.name != 'nvram' for each in held)}", [device],
-                         "disk" if root and given not in shareable else "shared", entry, root or Path("/"),
-                         format=container_format(stored) if stored != path else kind, sector_size=sector_size))
-    if (tpm := domains.tpm_state(xml)) and tpm.is_dir():
-        held.append(hold("tpm", ["tpm"], "tpm", Directory.at(tpm.parent).folder(tpm.name).entry, Path("/")))
+    """Each device is copied, or is named in `out_of_reach` or `other_gaps`."""
+    text, gaps = domains.as_it_runs(name, xml)
     rights = [{"uid": 0, "gid": 0, "mode": mode, "acl": ""} for mode in (0o600, 0o755)]
-    return Machine(context, name, domains.virsh("dumpxml", "--domain", name, "--inactive").encode(), rights, held)
+    vm = Machine(context, name, text, rights, [], other_gaps=gaps)
+    for disk in sorted(xml.iterfind("devices/disk"), key=domains.is_read_only):
+        device, given, source = domains.device_of(disk), domain.disk_path(xml, disk), disk.find("source")
+        if source is None or not (given or source.attrib.keys() & {"pool", "protocol", "dir", "path", "type"}):
+            continue  # an empty drive
+        if disk.get("device") == "cdrom":
+            gaps.append(f"the CD in {device}")
+        elif not given:
+            vm.out_of_reach[device] = (f"lies in the pool {source.get('pool')}, which is not defined"
+                                       if "pool" in source.attrib else f"is of the type {disk.get('type')}")
+        elif domains.is_read_only(disk) and not files.csvfs_mount(Path(os.path.realpath(given))):
+            vm.out_of_reach[device] = "is not on a volume"
+        else:
+            vm.held.append(hold_domain_disk(context, xml, disk, given, f"disk{len(vm.held)}"))
+    for part, given in domains.platform_files(xml).items():
+        path = Path(os.path.realpath(given))
+        root = files.csvfs_mount(path)
+        if path.exists() and (root or part == "nvram"):  # The others belong to the host's packages.
+            entry = Directory.at(path.parent).find(path.name)
+            vm.held.append(hold(part, [part], "nvram" if part == "nvram" else "boot",
+                                directory.regular(entry) if root else entry, root or Path("/")))
+    if (tpm := domains.tpm_state(xml)) and tpm.is_dir():
+        vm.held.append(hold("tpm", ["tpm"], "tpm", Directory.at(tpm.parent).folder(tpm.name).entry, Path("/")))
+    return vm
 
 
 def find(context: Context, instead: str = "", own: Resolver | None = None) -> Machine:
@@ -265,7 +332,7 @@ def find(context: Context, instead: str = "", own: Resolver | None = None) -> Ma
         machine = of_definition(context, Path(vm["definition"]), bool(vm["node"]), own)
     else:
         try:
-            xml = domains.read(vm["name"])
+            xml = domains.read(vm["name"], "--security-info")
         except Failure:
             if not_found:
                 raise Failure("noent", *not_found) from None
@@ -275,6 +342,6 @@ def find(context: Context, instead: str = "", own: Resolver | None = None) -> Ma
         if instead:
             raise Failure("inval", f"{vm['name']} is a libvirt domain", instead)
         machine = of_domain(context, vm["name"], xml)
-    if not machine.of_kind("disk"):
+    if not machine.own_disks:
         raise Failure("inval", f"{machine.name} has no disk of its own on a volume")
     return machine

@@ -15,9 +15,7 @@ class OwnCheckpoints:
     """owner: "backup SERIES" or "clone NAME". The caller holds a lock that keeps other commands of this owner away."""
 
     def __init__(self, vm: Machine, owner: str = "") -> None:
-        folder = vm.of_kind("disk")[0].entry.parent
-        assert folder
-        self.vm, self.folder, self.value = vm, folder, os.fsencode(f"{vm.name}/{owner}")
+        self.vm, self.folder, self.value = vm, vm.home, os.fsencode(f"{vm.name}/{owner}")
 
     def recorded(self) -> list[str]:
         """Without an owner, those of all owners."""

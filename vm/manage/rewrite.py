@@ -12,6 +12,7 @@ from libvirt_hook.domain import direct_leases
 from libvirt_hook.domain_direct import SOCKETS
 
 from .context import Json
+from .domains import BOOT_FILES, device_of
 from .machine import Part
 
 Changes = dict[tuple[str, str], str]  # by section and key
@@ -82,20 +83,26 @@ def move_direct(xml: ElementTree.Element, disk: ElementTree.Element, path: str) 
     source.set("path", socket)
 
 
-def domain(text: bytes, parts: list[Part], folder: Path, name: str | None) -> ElementTree.Element:
-    """name: for a new identity. libvirt makes the MAC addresses that the XML lacks."""
+def domain(text: bytes, parts: list[Part], folder: Path, name: str | None, dropped: list[str]) -> ElementTree.Element:
+    """name: for a new identity; dropped: disks to take away. libvirt makes the MAC addresses that the XML lacks."""
     xml = ElementTree.fromstring(text)
+    for devices in xml.findall("devices"):
+        devices[:] = [each for each in devices if each.tag != "disk" or device_of(each) not in dropped]
     for part in parts:
         path = str(folder / part.file_name(folder.name)) + (VIEW_SUFFIX if part.is_container else "")
         for nvram in xml.findall("os/nvram") if part.kind == "nvram" else ():
             nvram.attrib.pop("type", None)
             nvram[:], nvram.text = [], path
+        for nvram in xml.findall("os/nvram") if part.name == "nvram-template" else ():
+            nvram.set("template", path)
+        for element in xml.findall(BOOT_FILES[part.name]) if part.name in BOOT_FILES else ():
+            element.text = path
         for disk in xml.findall(f"devices/disk/target[@dev='{part.place[0]}']/..") if part.kind == "disk" else ():
             if disk.get("type") == "vhostuser":
                 move_direct(xml, disk, path)
                 continue
             disk.set("type", "file")
-            disk[:] = [child for child in disk if child.tag not in ("source", "backingStore")]
+            disk[:] = [child for child in disk if child.tag not in ("source", "backingStore", "mirror")]
             ElementTree.SubElement(disk, "source", file=path)
     if name:
         for tag, value in ("name", name), ("uuid", str(uuid.uuid4())), ("genid", ""):

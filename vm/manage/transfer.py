@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Copies what a guest sees of a disk. qemu-nbd knows the formats, and each unit gets a checksum on its way."""
-import array
 import contextlib
 import fcntl
 import json
@@ -8,7 +7,6 @@ import os
 import socket
 import subprocess
 import tempfile
-import zlib
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,13 +17,10 @@ import nbd  # type: ignore
 from launch.files import Entry
 
 from .context import Context, Failure, Json
+from .sums import UNIT, Range, Sums, joined, ranges_of, sum_of, units_of
 
-UNIT = 1 << 16  # bytes: a cluster of the backups, and what csvfs copies for a write to a shared block
 PIECE = 1 << 22
 STATUS_BYTES = 1 << 30
-ZEROS = bytes(UNIT)
-
-Range = tuple[int, int]  # the first byte and the end
 
 
 @dataclass
@@ -111,27 +106,6 @@ class TransferError(Failure):
                          "free some space" if full else "")
 
 
-def new_sums(size: int) -> "array.array[int]":
-    """One checksum for each unit. 0 stands for a unit of zeros, and for no other."""
-    return array.array("I", [0]) * -(-size // UNIT)
-
-
-def sum_of(unit: bytes) -> int:
-    return 0 if unit == ZEROS[:len(unit)] else zlib.crc32(unit) or 1
-
-
-def joined(ranges: Iterable[Range], size: int) -> list[Range]:
-    """Ascending ranges, widened to whole units."""
-    found: list[Range] = []
-    for start, end in ranges:
-        start, end = start - start % UNIT, min(end + -end % UNIT, size)
-        if found and start <= found[-1][1]:
-            found[-1] = found[-1][0], max(end, found[-1][1])
-        elif start < end:
-            found.append((start, end))
-    return found
-
-
 def with_data(source: Any, ranges: Iterable[Range]) -> list[Range]:
     """Leaves out what is known to read as zeros. A short range is not worth the question."""
     found: list[Range] = []
@@ -152,10 +126,6 @@ def with_data(source: Any, ranges: Iterable[Range]) -> list[Range]:
         while start < end:
             source.block_status(min(end - start, STATUS_BYTES), start, note)
     return joined(found, source.get_size())
-
-
-def in_use(sums: "array.array[int]", size: int) -> list[Range]:
-    return joined(((index * UNIT, (index + 1) * UNIT) for index, value in enumerate(sums) if value), size)
 
 
 def read_pieces(context: Context, action: str, source: Any, ranges: list[Range]) -> Iterator[tuple[int, list[bytes]]]:
@@ -180,42 +150,52 @@ def write_units(target: Any, first: int, units: list[bytes], sums: Sequence[int]
             start = index + 1
 
 
+def write_zeros(target: Any, ranges: list[Range], sums: Sums) -> None:
+    """For those units of the ranges that are zeros."""
+    for start, end in ranges_of((index for index in units_of(ranges) if not sums[index]), sums.size):
+        for offset in range(start, end, STATUS_BYTES):
+            target.zero(min(STATUS_BYTES, end - offset), offset)
+
+
 def copy(context: Context, action: str, source: Any, target: Any, changed: list[Range],
-         sums: "array.array[int]") -> tuple[list[Range], int]:
+         sums: Sums) -> tuple[list[Range], int]:
     """Makes the target equal to the source in the changed ranges. sums: of the target, before and after.
 
     Returns the ranges that were written, and the number of bytes that were read.
     """
-    size, ranges = source.get_size(), with_data(source, changed)
-    before = sums[:]
-    for start, end in changed:
-        sums[start // UNIT:-(-end // UNIT)] = new_sums(end - start)
+    ranges, before = with_data(source, changed), sums.in_use(changed)
+    for index in units_of(before):
+        sums[index] = 0
     for first, units in read_pieces(context, action, source, ranges):
-        sums[first:first + len(units)] = new = array.array("I", map(sum_of, units))
+        new = list(map(sum_of, units))
+        for index, value in enumerate(new, first):
+            sums[index] = value
         write_units(target, first, units, new)
-    touched = [index for start, end in changed for index in range(start // UNIT, -(-end // UNIT))
-               if sums[index] or before[index]]
-    for start, end in joined(((index * UNIT, (index + 1) * UNIT) for index in touched if not sums[index]), size):
-        for offset in range(start, end, STATUS_BYTES):
-            target.zero(min(STATUS_BYTES, end - offset), offset)
-    return (joined(((index * UNIT, (index + 1) * UNIT) for index in touched), size),
-            sum(end - start for start, end in ranges))
+    write_zeros(target, before, sums)
+    return joined(sorted([*before, *sums.in_use(ranges)]), sums.size), sum(end - start for start, end in ranges)
 
 
-def check(context: Context, action: str, source: Any, ranges: list[Range], sums: "array.array[int]",
-          target: Any = None) -> int | None:
-    """The offset of the first unit with another checksum, or None. With a target, the units are also written there."""
+def check(context: Context, action: str, source: Any, ranges: list[Range], sums: Sums, target: Any = None,
+          go_on: bool = False) -> list[Range]:
+    """Returns the first unit with another checksum, if any. With a target, the units are also written there.
+
+    go_on: it returns all such units. They are written as they are, and `sums` gets their checksums.
+    """
+    wrong: list[int] = []
     for first, units in read_pieces(context, action, source, ranges):
-        for index, unit in enumerate(units, first):
-            if sum_of(unit) != sums[index]:
-                return index * UNIT
+        found = list(map(sum_of, units))
+        for index in (index for index, value in enumerate(found, first) if value != sums[index]):
+            wrong.append(index)
+            if not go_on:
+                return ranges_of(wrong, sums.size)
+            sums[index] = found[index - first]
         if target:
-            write_units(target, first, units, sums[first:first + len(units)])
-    return None
+            write_units(target, first, units, found)
+    return ranges_of(wrong, sums.size)
 
 
-def verify(context: Context, name: str, image: Image, ranges: list[Range], sums: "array.array[int]") -> None:
+def verify(context: Context, name: str, image: Image, ranges: list[Range], sums: Sums) -> None:
     with serve(image) as written:
-        if (offset := check(context, f"verifying {name}", written, ranges, sums)) is not None:
-            raise Failure("checksum", f"{name} does not read back as it was written, at byte {offset}",
+        if wrong := check(context, f"verifying {name}", written, ranges, sums):
+            raise Failure("checksum", f"{name} does not read back as it was written, at byte {wrong[0][0]}",
                           "check the destination's storage, and run the command again")

@@ -9,6 +9,7 @@ import signal
 import socket
 import subprocess
 import threading
+from xml.etree import ElementTree
 
 import pytest
 
@@ -523,3 +524,51 @@ def test_a_libvirt_domain(hosts, define, place, tmp_path):  # noqa: F811
         assert kinds(node, dest) == ["full"]
     finally:
         node.run(["sh", "-c", f"umount -nl {STATES}; rm -rf {VMS}"])
+
+
+def test_a_restored_domain_is_the_one_that_ran(hosts, define, place, tmp_path):  # noqa: F811
+    """The header of a.qcow2 names another backing file than the XML."""
+    host, dest = hosts[0], tmp_path / "backup"
+    node = host.node
+    node.run(["sh", "-ec", f"cd {place}; for name in base decoy ro next now kernel; do yes $name | head -c 1M"
+                           " >$name.raw; done; qemu-img create -f qcow2 -F raw -b decoy.raw a.qcow2; chmod 666 *.*"])
+    devices = (f"<disk type='file'><source file='{place}/ro.raw'/><target dev='vdb'/><readonly/></disk>"
+               "<graphics type='vnc' passwd='sesame'><listen type='none'/></graphics>")
+    xml = ElementTree.parse(path := node.path(str(define(disk="a.qcow2", driver="qcow2", devices=devices))))
+    xml.find("devices/disk").append(ElementTree.fromstring(
+        f"<backingStore type='file'><format type='raw'/><source file='{place}/base.raw'/>"
+        "<backingStore/></backingStore>"))
+    xml.write(path)
+    try:
+        host.virsh("define", path)
+        host.virsh("start", "web1")
+        for name, device, when in ("next", "vdc", "--config"), ("now", "vdd", "--live"):
+            host.virsh("attach-disk", "web1", f"{place}/{name}.raw", device, when, "--cache", "none")
+        for kind in "full", "incremental":
+            done = run(node, 0, "--json", "vm", "backup", "web1", dest)
+            assert [row["kind"] for row in json.loads(done.stdout)["disks"]] == [kind] * 3 and "vdc" in done.stderr
+        host.virsh("destroy", "web1")
+        copy = csvadm(node, "vm", "restore", dest, "--name", "web2")["definition"]
+        text = node.path(copy).read_text()
+        assert "sesame" in text and place not in text
+        for disk, name in zip(ElementTree.fromstring(text).iterfind("devices/disk/source"), ("base", "ro", "now"),
+                              strict=True):
+            same(node, disk.get("file"), f"{place}/{name}.raw")
+        host.virsh("define", copy)
+        host.virsh("start", "web2")
+        host.virsh("destroy", "web2")
+
+        xml.find("devices").append(ElementTree.fromstring(
+            "<disk type='network'><source protocol='nbd' name='x'><host transport='unix' socket='/run/none'/></source>"
+            "<target dev='vde'/></disk>"))
+        ElementTree.SubElement(xml.find("os"), "kernel").text = f"{place}/kernel.raw"
+        xml.write(path)
+        host.virsh("undefine", "web1")
+        host.virsh("define", path)
+        assert "vde is of the type network" in refused(node, INVALID, "vm", "backup", "web1", dest)
+        csvadm(node, "vm", "backup", "web1", dest, "--partial")
+        text = node.path(csvadm(node, "vm", "restore", dest, "--name", "web3")["definition"]).read_text()
+        assert "nbd" not in text and place not in text
+        node.run(["cmp", f"{place}/kernel.raw", ElementTree.fromstring(text).findtext("os/kernel")])
+    finally:
+        node.run(["rm", "-rf", VMS])

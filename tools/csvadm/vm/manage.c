@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* csvadm vm clone, backup, restore and move.  This finds the VM and the volume, and the package vm/manage does the
- * work. */
+/* csvadm vm clone, backup, restore and move, and csvadm backup.  This finds the VM and the volume for vm/manage. */
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "lib/base/try.h"
 #include "lib/text/json.h"
+#include "lib/text/number.h"
 #include "tools/csvadm/vm/autostart_mark.h"
 #include "tools/csvadm/vm/copies.h"
 #include "tools/csvadm/vm/delete.h"
@@ -16,6 +16,8 @@
 #include "tools/csvadm/vm/request.h"
 #include "tools/csvadm/vm/target.h"
 #include "tools/csvadm/volume/volumes.h"
+
+#define KEEP_MAX 100000u
 
 /* Each option becomes a key of the request, under its long name. */
 static json_t *read_options(struct csv_call *c)
@@ -77,12 +79,12 @@ static enum csv_err ask(struct csv_call *c, const char *verb, json_t *request, c
 }
 
 /* A VM that is not found may be a libvirt domain that is shut off, or one whose move was interrupted. */
-static enum csv_err add_vm(struct csv_call *c, json_t *request, struct csv_vm_target *vm)
+static enum csv_err add_named_vm(struct csv_call *c, json_t *request, const char *name, struct csv_vm_target *vm)
 {
 	enum csv_err err;
 
 	TRY(csv_vm_need_root(c));
-	TRY(csv_vm_target(c, c->argv[1], vm));
+	TRY(csv_vm_target(c, name, vm));
 	err = csv_vm_locate(c, vm);
 	if (err == CSV_NOENT) {
 		json_object_set_new(request, "not_found", json_pack("[ss]", c->why.text, c->why.hint));
@@ -91,6 +93,11 @@ static enum csv_err add_vm(struct csv_call *c, json_t *request, struct csv_vm_ta
 	json_object_set_new(request, "vm", csv_vm_target_json(vm));
 	json_object_set_new(request, "here", json_boolean(vm->here));
 	return err == CSV_NOENT ? CSV_OK : err;
+}
+
+static enum csv_err add_vm(struct csv_call *c, json_t *request, struct csv_vm_target *vm)
+{
+	return add_named_vm(c, request, c->argv[1], vm);
 }
 
 static enum csv_err add_volume(struct csv_call *c, json_t *request)
@@ -126,15 +133,52 @@ static enum csv_err backup(struct csv_call *c, json_t *request)
 {
 	const char *dest = c->argv[2];
 	struct csv_vm_target vm;
+	uint64_t count;
 
+	csv_given_each(c, g)
+		if (!strncmp(g->option->name, "keep-", strlen("keep-")) && !csv_number(g->value, 1, KEEP_MAX, &count))
+			return csv_usage(c, "--%s needs a number from 1 to %u, not '%.40s'", g->option->name, KEEP_MAX,
+					 g->value);
 	TRY(add_vm(c, request, &vm));
 	return ask(c, "backup", request, dest);
+}
+
+static enum csv_err list_backups(struct csv_call *c, json_t *request)
+{
+	return ask(c, "series", request, c->argv[1]);
+}
+
+/* The series knows the name of its VM. */
+static enum csv_err remove_backups(struct csv_call *c, json_t *request)
+{
+	const char *folder = c->argv[1];
+	json_auto_t *listed = NULL, *nothing = json_object();
+	struct csv_vm_target vm;
+
+	TRY(csv_vm_need_root(c));
+	TRY(ask(c, "series", nothing, folder));
+	listed = c->result;
+	c->result = NULL;
+	if (!csv_flag(c, "--keep-files") && !csv_flag(c, "--yes") &&
+	    !csv_confirm("All backups in %s will be lost. Remove them?", folder))
+		return csv_fail(&c->why, CSV_USAGE, "add --yes to confirm", "all backups in %.180s will be lost",
+				folder);
+	TRY(add_named_vm(c, request, csv_value(c, "--vm") ?: csv_json_text(listed, "vm"), &vm));
+	return ask(c, "series", request, folder);
 }
 
 static enum csv_err restore(struct csv_call *c, json_t *request)
 {
 	const char *source = c->argv[1];
 
+	if (csv_value(c, "--disk") && !csv_value(c, "--output") && !csv_flag(c, "--check"))
+		return csv_missing(c, "--output");
+	if (csv_value(c, "--output") && !csv_value(c, "--disk"))
+		return csv_missing(c, "--disk");
+	if (csv_value(c, "--disk") && (csv_value(c, "--name") || csv_value(c, "--volume")))
+		return csv_usage(c, "--disk makes no VM, so it takes neither --name nor --volume");
+	if (csv_flag(c, "--salvage") && csv_flag(c, "--check"))
+		return csv_usage(c, "--salvage and --check exclude each other");
 	if (json_object_get(request, "name"))
 		TRY(csv_vm_request_check_name(c, csv_json_text(request, "name")));
 	TRY(csv_vm_need_root(c));
@@ -198,6 +242,16 @@ enum csv_err csv_cmd_vm_backup(struct csv_call *c)
 enum csv_err csv_cmd_vm_restore(struct csv_call *c)
 {
 	return with_options(c, restore);
+}
+
+enum csv_err csv_cmd_backup_list(struct csv_call *c)
+{
+	return with_options(c, list_backups);
+}
+
+enum csv_err csv_cmd_backup_remove(struct csv_call *c)
+{
+	return with_options(c, remove_backups);
 }
 
 enum csv_err csv_cmd_vm_move(struct csv_call *c)
