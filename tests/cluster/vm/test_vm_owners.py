@@ -125,9 +125,9 @@ def test_a_replaced_disk_stays_while_its_domains_node_is_down(cluster, nodes, pl
 
 def test_the_disks_of_a_definition_with_a_typo_stay(nodes):  # noqa: F811
     n1 = nodes[0]
-    used = ["base.vhd", "key.vhd", "line.vhd", "sign.vhd"]
+    used = ["base.vhd", "key.vhd", "line.vhd", "sign.vhd", "under.vhd"]
     make_vm(n1, *used, "own.vhd")
-    typos = {"as-raw": "[disk 0]\npath = ../top/top.img\nformat = raw",
+    typos = {"as-raw": "[disk 0]\npath = ../top/top.img\nformat = raw\n[disk 1]\npath = o.qcow2",
              "line": f"cpus 2\n[disk 0]\npath = {HOME}/line.vhd",
              "key": "[disk 0]\npth = ../web1/key.vhd@raw",
              "sign": f"[disk 0]\npath {HOME}/sign.vhd\n# path = {HOME}/own.vhd", "top": "[dsk 0]\npath = top.img"}
@@ -136,6 +136,7 @@ def test_the_disks_of_a_definition_with_a_typo_stay(nodes):  # noqa: F811
         n1.path(folder).mkdir()
         n1.path(f"{folder}/{name}.ini").write_text(f"[vm]\nname = {name}\n{typo}\n")
     n1.run(["qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", f"{HOME}/base.vhd@raw", f"{folders[-1]}/top.img"])
+    n1.run(["qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", f"{HOME}/under.vhd@raw", f"{folders[0]}/o.qcow2"])
     assert sorted(csvadm(n1, "vm", "delete", "web1", "--yes")["kept"]) == [f"{HOME}/{name}" for name in used]
     n1.run(["rm", "-r", *folders])
 

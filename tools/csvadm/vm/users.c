@@ -117,6 +117,10 @@ void csv_vm_add_uses(json_t *users, const char *definition, enum csv_vm_uses use
 		json_object_set_nocheck(own, file->path, name);
 	for (unsigned k = 0; k < vm.ndisks; k++)
 		add_layers(own, any ? &vm.disks[k].top : vm.disks[k].top.backing, any, name);
+	/* Without its format, a qcow2 image counts as raw until somebody adds that key. */
+	for (unsigned k = 0; any && k < vm.ndisks; k++)
+		if (vm.disks[k].top.stored && !csv_vmdef_get(&vm.def, vm.disks[k].section, "format"))
+			csv_vm_add_chain(own, vm.disks[k].top.stored->path, name);
 	csv_vm_free(&vm);
 	if (any)
 		add_values(own, definition, name);
