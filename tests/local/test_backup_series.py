@@ -162,6 +162,19 @@ def test_a_sound_backup_is_not_merged_into_a_damaged_one(vm):
     assert vm.restored("0001") == vm.saved["0001"]
 
 
+def test_a_broken_chain_and_foreign_files_cost_no_sound_backup(vm):
+    for _ in range(3):
+        vm.back_up()
+    shutil.rmtree(vm.dest / "0002")
+    assert vm.back_up("--keep-last", "2")["removed"] == []
+    assert [row["state"] for row in vm.listed()] == ["ready", "damaged", "ready"]
+    (vm.dest / "0001/notes").touch()
+    last = vm.back_up("--keep-last", "1")
+    assert last["removed"] == ["0003", "0004"] and "notes is no part of a backup" in last["warnings"]
+    run("backup", "remove", vm.dest, "--yes", code=USAGE)
+    vm.holds("0001", "0005")
+
+
 def test_a_chain_is_judged_by_its_content(vm):
     for _ in range(3):
         vm.back_up()

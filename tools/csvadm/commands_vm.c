@@ -252,7 +252,8 @@ const struct csv_command csv_vm_commands[] = {
 		.operands = "DIR",
 		.summary = "List the backups of a VM",
 		.details = "DIR is the folder that vm backup was given. The time is that of the data. The state is damaged "
-			   "only if a restore or a check has found that.",
+			   "if an image is missing, or a restore or check has found damage. A later backup still needs the "
+			   "folder of one that is merging.",
 		.example = "csvadm backup list /backup/web1",
 		.run = csv_cmd_backup_list,
 	},

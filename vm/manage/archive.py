@@ -25,6 +25,8 @@ SERIES, MANIFEST = "csvfs-backup.json", "manifest.json"
 MERGING = "merging.json"  # the manifest of a backup that is being removed (retention.py)
 LOCK, READERS = ".lock", ".readers"  # A backup locks the first. A restore shares the second, and a merge locks it.
 NUMBER = "[0-9]{4,9}"
+OWN_FILE = (r"\.?(disk\d+\.(qcow2|crc32)|(manifest|merging)\.json|damaged(\.disk\d+)?|definition\.ini|domain\.xml|"
+            r"nvram(-template)?|tpm|firmware|kernel|initrd|dtb)(\.new)?")
 TIME = "%Y-%m-%dT%H:%M:%SZ"
 SCHEMA = 1
 MODE = 0o666  # of new files. The umask makes it 0600, unless the folder has a default ACL.
@@ -95,6 +97,13 @@ def names(folder: Directory, merging: bool = False) -> list[str]:
     """Of the backups that count, or of those that are being removed. The oldest comes first."""
     return [name for name in map(name_of, numbers(folder))
             if os.path.lexists(folder.inside / name / MERGING) == merging]
+
+
+def refuse_foreign(folder: Directory) -> None:
+    """Before the folder of a backup is removed."""
+    for name in folder.names():
+        if not re.fullmatch(OWN_FILE, name):
+            raise Failure("inval", f"{folder.path / name} is no part of a backup", "move it away")
 
 
 class Backup:

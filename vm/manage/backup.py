@@ -92,7 +92,8 @@ class Writer:
         except (OSError, LaunchError):  # A parent is gone.
             unchanged = False
         if not unchanged or before["size"] != size or before["format"] != part.format:
-            raise Failure("inval", "the disk has been resized, or a file that the last backup read has been changed")
+            raise Failure("inval", "the disk has been resized or replaced, or a file that the last backup read has been"
+                                   " changed")
         chain = self.sound_chain(part.name)
         found = [] if held.read_only else self.context.csvadm(
             "clone", "diff", *(["--qcow2"] if part.format == "qcow2" else []), old.view.path, held.view.path)["ranges"]

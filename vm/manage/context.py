@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """What all commands share."""
 import contextlib
+import errno
 import json
 import os
 import re
@@ -99,5 +100,6 @@ def run(*words: str | Path, package: str = "qemu-utils") -> str:
         raise Failure("io", f"{words[0]} is not installed", f"install the package {package}") from error
     if done.returncode:
         said = " ".join(os.fsdecode(done.stderr).split())
-        raise Failure("io", f"{words[0]}: {said.removeprefix(f'{words[0]}: ')[-200:]}")
+        raise Failure("io", f"{words[0]}: {said.removeprefix(f'{words[0]}: ')[-200:]}",
+                      "free some space" if said.endswith(os.strerror(errno.ENOSPC)) else "")
     return os.fsdecode(done.stdout)

@@ -35,8 +35,19 @@ def marked_link(backup: Backup, disk: str) -> str | None:
     return None
 
 
-def is_marked(backup: Backup) -> bool:
-    return any(marked_link(backup, disk) for disk in backup.manifest["disks"])
+def is_known(backup: Backup) -> bool:
+    """Whether a check has found damage, or an image is missing. It reads no data."""
+    for disk, about in backup.manifest["disks"].items():
+        if marked_link(backup, disk):
+            return True
+        if not all((backup.path.parent / link["backup"] / f"{disk}.qcow2").exists() for link in about["chain"]):
+            try:
+                layers.open_chain(backup, disk)
+            except Failure as failure:
+                if failure.code not in CODES:
+                    raise
+                return True
+    return False
 
 
 class Trust:

@@ -164,10 +164,10 @@ def restore_disk(context: Context, backup: Backup, name: str) -> tuple[Json, lis
         return {"vm": backup.manifest["vm"]}, read_disk(context, backup, part, None)
     path = Path(context.request["output"]).absolute()
     parent, volume = Directory.at(path.parent), csvfs_mount(path.parent.resolve())
-    if not volume or path.suffix.lower() not in ([f".{part.format}"] if part.is_container else
-                                                 {path.suffix.lower()} - {".vhd", ".vhdx", ".avhd", ".avhdx"}):
-        raise Failure("inval", f"{path} is not on a volume, or its suffix does not fit the disk",
-                      f"name a new file on a volume that ends in .{part.format}")
+    if not volume:
+        raise Failure("inval", f"{path} is not on a volume", "see csvadm volume list")
+    if path.suffix != f".{part.format}":
+        raise Failure("inval", f"{name} has the format {part.format}", f"give a name that ends in .{part.format}")
     if parent.has(path.name):
         raise Failure("exist", f"{path} exists", "choose another name, or move it away")
     new = Folder(context, volume, "restored")
@@ -189,7 +189,8 @@ def main(context: Context, given: str) -> Json:
     series, number = find_backup(Path(given).resolve(strict=True))
     with archive.reading_series(series):
         if not series.has(number) or os.path.lexists(series.inside / number / archive.MERGING):
-            raise Failure("noent", f"the backup {number} has been merged into a later one", "see csvadm backup list")
+            raise Failure("noent", f"the retention has given the backup {number} up",
+                          "see csvadm backup list, and leave its folder to the next backup")
         with damage.recording(context, series, number):
             backup = Backup(series, number)
         disk = context.request.get("disk")

@@ -98,6 +98,7 @@ def correct_manifest(backup: Backup, gone: str) -> None:
 
 def drop(context: Context, series: Directory, name: str) -> None:
     old = series.folder(name)
+    archive.refuse_foreign(old)
     later = [Backup(series, each) for each in archive.names(series) if int(each) > int(name)]
     children = [(backup, disk, layer) for backup in later for disk, about in backup.manifest["disks"].items()
                 if any(link["backup"] == name for link in about["chain"])
@@ -130,7 +131,7 @@ def due(context: Context, series: Directory) -> list[str]:
             context.warnings.append(f"the backup {name} stays, and so do those before it: {failure}")
             backups.clear()
     times = {name: backup.manifest["time"] for name, backup in backups.items()}
-    sound = {name: times[name] for name, backup in backups.items() if not damage.is_marked(backup)}
+    sound = {name: times[name] for name, backup in backups.items() if not damage.is_known(backup)}
     kept = select(times, context.request) | select(sound, context.request)
     return [name for name in list(times)[:-1] if name not in kept]
 

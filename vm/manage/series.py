@@ -16,6 +16,8 @@ from .context import Context, Failure, Json
 
 def describe(context: Context, series: Directory, name: str) -> Json:
     row: Json = {"backup": name, "time": None, "kind": None, "size": None, "state": "damaged"}
+    if os.path.lexists(series.inside / name / archive.MERGING):
+        return row | {"state": "merging"}
     try:
         backup = Backup(series, name)
     except Failure as failure:
@@ -24,12 +26,14 @@ def describe(context: Context, series: Directory, name: str) -> Json:
     full = {len(disk["chain"]) == 1 for disk in backup.manifest["disks"].values()}
     return row | {"time": backup.manifest["time"], "kind": "full" if all(full) else "incremental",
                   "size": sum(backup.folder.find(each).status.st_blocks * 512 for each in backup.folder.names()),
-                  "state": "damaged" if damage.is_marked(backup) else "ready"}
+                  "state": "damaged" if damage.is_known(backup) else "ready"}
 
 
 def remove(context: Context, series: Directory, name: str) -> Json:
     """The newest backup goes first, so that those that an interruption leaves are whole."""
     identity, deleted = archive.open_series(series, name), []
+    for number in [] if context.request.get("keep-files") else archive.numbers(series):
+        archive.refuse_foreign(series.folder(archive.name_of(number)))
     try:
         bases = Bases(machine.find(context))
     except (Failure, LaunchError) as error:
@@ -39,6 +43,8 @@ def remove(context: Context, series: Directory, name: str) -> Json:
     else:
         deleted = bases.by_series().get(identity, (name, []))[1]
         bases.give_up(identity, deleted)
+        if not deleted:
+            context.warnings.append(f"{bases.vm.name} keeps no checkpoint for these backups")
     removed = [] if context.request.get("keep-files") else [
         each for each in series.names() if re.fullmatch(rf"{archive.NUMBER}(\.part)?", each)]
     if not context.request.get("keep-files"):
@@ -55,9 +61,10 @@ def remove(context: Context, series: Directory, name: str) -> Json:
 def main(context: Context, given: str) -> Json:
     series = Directory.at(Path(given).absolute())
     if not series.has(archive.SERIES):
-        raise Failure("noent", f"{series.path} holds no backups", "give the folder that csvadm vm backup was given")
+        raise Failure("noent", f"{series.path} holds no backups", "give the folder above the numbered ones")
     name = archive.read_json(series, archive.SERIES, set())["vm"]
     if "vm" in context.request:
         return remove(context, series, name)
     with archive.reading_series(series):
-        return {"vm": name, "backups": [describe(context, series, each) for each in archive.names(series)]}
+        names = map(archive.name_of, archive.numbers(series))
+        return {"vm": name, "backups": [describe(context, series, each) for each in names]}
