@@ -337,7 +337,7 @@ def test_json_keys(site, folder):
             vm backup: twin {folder}/twin
             vm delete: twin --yes
             vm restore --check: {folder}/twin
-            vm restore --salvage --disk: disk0 --output {top}/one.raw {folder}/twin
+            vm restore --salvage --disk: disk0 --output {top}/one.qcow2 {folder}/twin
             vm restore: {folder}/twin --volume vol2
             backup list: {folder}/twin
             backup remove: {folder}/twin --yes
