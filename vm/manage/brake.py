@@ -14,7 +14,7 @@ from launch.errors import LaunchError
 from launch.qmp import Qmp
 
 from .context import Json
-from .transfer import UNIT
+from .sums import UNIT
 
 
 class Brake:
