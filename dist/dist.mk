@@ -9,6 +9,7 @@ HELPERDIR ?= $(realpath /sbin)
 SYSTEMD_LINKS := $(if $(filter /usr /usr/local,$(abspath $(PREFIX))),,/etc/systemd)
 
 HELPERS    := mkfs fsck mount mount.fuse umount.fuse
+SETTINGS   := csvfs.conf backup.conf
 UNITS      := $(notdir $(wildcard dist/systemd/*))
 SYSTEMD    := $(addprefix system/,$(UNITS)) system-generators/csvfs-generator
 QEMU_HOOK  := $(DESTDIR)/etc/libvirt/hooks/qemu.d/csvfs
@@ -51,7 +52,7 @@ endif
 	install -D -m 644 -t $(TOP)/share/doc/csvfs docs/*.md docs/speed.svg
 	install -D -m 644 -t $(TOP)/share/doc/csvfs/internals docs/internals/*.md
 	install -D -m 644 -t $(TOP)/share/doc/csvfs/examples dist/prometheus/csvfs.rules.yml
-	[ -e $(SITE)/csvfs.conf ] || install -m 644 dist/csvfs.conf $(SITE)
+	for name in $(SETTINGS); do [ -e $(SITE)/$$name ] || install -m 644 dist/$$name $(SITE) || exit; done
 	install -d -m 750 $(DESTDIR)/var/log/csvfs
 	[ -e $(LOGROTATE) ] || install -D -m 644 dist/csvfs.logrotate $(LOGROTATE)
 	tools/setup/install-hooks $(SITE)/hooks $(PREFIX)/sbin
@@ -63,7 +64,7 @@ may-uninstall:
 # Keeps what the site has written or edited in /etc/csvfs, and the state in /var/lib/csvfs.
 uninstall: may-uninstall
 ifeq ($(DESTDIR),)
-	[ ! -d /run/systemd/system ] || systemctl disable csvlockd.service || true
+	[ ! -d /run/systemd/system ] || systemctl disable csvlockd.service csvfs-backup.timer || true
 	dist/apparmor-include remove
 endif
 	rm -f $(addprefix $(TOP)/sbin/,$(notdir $(BINS) $(LAUNCHER)) mkfs.csvfs mount.csvfs fsck.csvfs)
@@ -71,7 +72,7 @@ endif
 	rm -f $(addprefix $(TOP)/lib/systemd/,$(SYSTEMD)) $(UDEV_RULES)
 	$(if $(SYSTEMD_LINKS),rm -f $(addprefix $(DESTDIR)$(SYSTEMD_LINKS)/,$(SYSTEMD)))
 	rm -rf $(TOP)/lib/csvfs $(TOP)/share/doc/csvfs
-	! cmp -s dist/csvfs.conf $(SITE)/csvfs.conf || rm $(SITE)/csvfs.conf
+	for name in $(SETTINGS); do ! cmp -s dist/$$name $(SITE)/$$name || rm $(SITE)/$$name || exit; done
 	! cmp -s dist/csvfs.logrotate $(LOGROTATE) || rm $(LOGROTATE)
 	tools/setup/install-hooks --remove $(SITE)/hooks
 	for dir in $(SITE)/hooks $(SITE)/chap $(SITE) $(DESTDIR)/var/lib/csvfs $(DESTDIR)/var/log/csvfs; do \

@@ -138,6 +138,16 @@ groups:
         annotations:
           summary: "A migrating VM wrote nothing for more than 2.5 s. Run csvadm migrate history."
 
+      # A node knows the times as of its last run, so the newest counts. The delay lets a first backup finish.
+      - alert: CsvfsBackupOld
+        expr: >-
+          max by (vm, definition) (csvfs_vm_backup_scheduled) == 1
+          unless time() - max by (vm, definition) (csvfs_vm_backup_timestamp_seconds > 0) < 26 * 3600
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "VM {{ $labels.vm }} has no good backup of the last day. Run journalctl -u csvfs-backup on its node."
+
       - alert: CsvfsMetricsStale
         expr: time() - csvfs_collection_timestamp_seconds > 300
         labels: {severity: warning}

@@ -38,6 +38,7 @@
 #define CSV_XATTR_MADE "trusted.csvfs.made."
 #define CSV_XATTR_SERIES "trusted.csvfs.series."
 #define CSV_XATTR_BACKUP "trusted.csvfs.backup."
+#define CSV_XATTR_IDENTITY "trusted.csvfs.identity"
 
 /* ---- VMs ---- */
 

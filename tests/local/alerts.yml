@@ -97,3 +97,23 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, volume: a, mountpoint: /csv/a, state: fenced}
             exp_annotations: {summary: "The state of /csv/a is fenced. Run csvadm status on the node."}
+  - name: backups, as two nodes know them
+    interval: 5m
+    input_series:
+      - {series: 'csvfs_vm_backup_scheduled{vm="migrated",instance="n1"}', values: '1x400'}
+      - {series: 'csvfs_vm_backup_timestamp_seconds{vm="migrated",instance="n1"}', values: '1x400'}
+      - {series: 'csvfs_vm_backup_timestamp_seconds{vm="migrated",instance="n2"}', values: '1x290 86400x109'}
+      - {series: 'csvfs_vm_backup_scheduled{vm="old",instance="n1"}', values: '1x400'}
+      - {series: 'csvfs_vm_backup_timestamp_seconds{vm="old",instance="n1"}', values: '1x400'}
+      - {series: 'csvfs_vm_backup_scheduled{vm="never",instance="n1"}', values: '1x400'}
+      - {series: 'csvfs_vm_backup_timestamp_seconds{vm="never",instance="n1"}', values: '0x400'}
+      - {series: 'csvfs_vm_backup_scheduled{vm="unknown",instance="n1"}', values: '1x400'}
+      - {series: 'csvfs_vm_backup_scheduled{vm="by-hand",instance="n1"}', values: '0x400'}
+      - {series: 'csvfs_vm_backup_timestamp_seconds{vm="by-hand",instance="n1"}', values: '1x400'}
+    promql_expr_test:
+      - expr: count by (vm) (ALERTS{alertname="CsvfsBackupOld",alertstate="firing"})
+        eval_time: 33h
+        exp_samples:
+          - {labels: '{vm="old"}', value: 1}
+          - {labels: '{vm="never"}', value: 1}
+          - {labels: '{vm="unknown"}', value: 1}

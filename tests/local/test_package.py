@@ -10,7 +10,8 @@ import pytest
 
 from conftest import ROOT
 
-CONFFILES = {"/etc/csvfs/csvfs.conf", "/etc/csvfs/hooks/vm-launch", "/etc/csvfs/hooks/vm-migrate",
+CONFFILES = {"/etc/csvfs/csvfs.conf", "/etc/csvfs/backup.conf",
+             "/etc/csvfs/hooks/vm-launch", "/etc/csvfs/hooks/vm-migrate",
              "/etc/libvirt/hooks/qemu.d/csvfs", "/etc/logrotate.d/csvfs",
              "/etc/apparmor.d/abstractions/libvirt-qemu.d/csvfs"}
 

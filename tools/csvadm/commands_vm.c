@@ -207,14 +207,21 @@ const struct csv_command csv_vm_commands[] = {
 	},
 	{
 		.name = "vm backup",
-		.operands = "VM DIR",
+		.operands = "[VM] [DIR]",
 		.summary = "Back up a VM, and later only what has changed",
 		.details = "DIR holds the backups of one VM, each in a numbered folder. The disks are qcow2 images whose "
 			   "backing files are the earlier backups. The VM keeps one checkpoint, from which the next backup "
 			   "learns what has changed. If the VM runs, use the command on its node, or give --checkpoint.\n"
 			   "With any --keep option, the command then merges away each backup that none of them keeps. Days, "
-			   "weeks and months count only if they have a backup.",
+			   "weeks and months count only if they have a backup.\n"
+			   "With --all, each VM has its own folder in that of --to. When all nodes run the command, each VM "
+			   "of the cluster gets one backup. Exit code 1 means that a VM has failed or was missed. "
+			   "csvfs-backup.timer runs it each night, with the settings in /etc/csvfs/backup.conf.",
 		.options = CSV_OPTIONS(
+			{ "all", 'a', NULL, "Instead of VM and DIR: back up the VMs and libvirt domains that run on this node, "
+			  "and the stopped ones that no other node has just backed up." },
+			{ "to", 'o', "DIR", "The destination of --all. It must be a mount point, or have a folder .csvfs." },
+			{ "exclude", 'x', "VM,...", "Let --all leave out the VMs with these names.", CSV_OPTION_LIST },
 			{ "full", 'f', NULL, "Make a backup that needs no earlier one." },
 			{ "verify", 'y', NULL, "Read the backups that this one builds on, and back up a damaged disk in full." },
 			CHECKPOINT_OPTIONS("Back up"),
@@ -225,7 +232,8 @@ const struct csv_command csv_vm_commands[] = {
 			{ "keep-monthly", 'm', "N", "Keep the last backup of each of N months." },
 			PROGRESS_OPTION),
 		.example = "csvadm vm backup web1 /backup/web1\n"
-			   "csvadm vm backup web1 /backup/web1 --keep-daily 7 --keep-monthly 12",
+			   "csvadm vm backup web1 /backup/web1 --keep-daily 7 --keep-monthly 12\n"
+			   "csvadm vm backup --all --to /backup --keep-daily 7",
 		.run = csv_cmd_vm_backup,
 	},
 	{

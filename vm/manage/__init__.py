@@ -15,6 +15,11 @@ archive   the folder that holds a VM's backups
 layers    reads a disk from a backup
 retention removes and merges old backups
 bases     the checkpoints that a VM keeps for its series
+roster    all VMs that this node knows of
+identity  the ID of a VM, which its series has in its name
+destination   the folder that the nodes share for vm backup --all
+ages      the times of the last backups, for the metrics
+backup_all, backup_one   vm backup --all, and its process for one VM
 owners    who owns a restored VM
 damage    finds and records damage in a backup
 brake     slows a guest that outwrites a move

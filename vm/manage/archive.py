@@ -11,6 +11,7 @@ import re
 import zlib
 from collections.abc import Iterator
 from pathlib import Path
+from typing import BinaryIO
 
 from launch import directory
 from launch.directory import Directory
@@ -161,6 +162,16 @@ def keeping_readers_out(series: Directory) -> Iterator[None]:
         yield
 
 
+@contextlib.contextmanager
+def lock_series(series: Directory) -> Iterator[BinaryIO]:
+    with open(series.file(LOCK).handle, "r+b") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise Failure("busy", f"another backup is being written to {series.path}", "wait for it") from None
+        yield lock
+
+
 def open_series(held: Directory, vm: str) -> str:
     """Locks the folder until the process ends, and returns the random name under which its checkpoints are recorded."""
     folder = held.path
@@ -170,10 +181,8 @@ def open_series(held: Directory, vm: str) -> str:
     for name in LOCK, READERS:
         with contextlib.suppress(FileExistsError):
             held.create(name, MODE if name == READERS else 0o600).close()
-    try:
-        fcntl.flock(os.open(held.file(LOCK).handle, os.O_RDWR), fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        raise Failure("busy", f"another backup is being written to {folder}", "wait for it") from None
+    with lock_series(held) as lock:
+        os.dup(lock.fileno())  # The copy keeps the lock.
     if not held.has(SERIES):
         write_json(held, SERIES, {"vm": vm, "series": os.urandom(8).hex()})
     series = read_json(held, SERIES, set())

@@ -218,7 +218,10 @@ def take_checkpoint(vm: Machine, own: OwnCheckpoints, number: int) -> str | None
 
 
 def main(context: Context, dest: str) -> Json:
-    vm, path = machine.find(context), Path(dest).absolute()
+    return back_up(context, machine.find(context), Path(dest).absolute())
+
+
+def back_up(context: Context, vm: Machine, path: Path) -> Json:
     gaps = find_gaps(context, vm)
     path.mkdir(exist_ok=True)
     folder = Directory.at(path)

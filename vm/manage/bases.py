@@ -15,7 +15,7 @@ from launch.directory import Directory
 from launch.errors import LaunchError
 from launch.headers import XATTR_BACKUP, XATTR_MADE, XATTR_SERIES, XATTR_SNAPSHOT
 
-from . import archive
+from . import ages, archive
 from .context import Failure, Json
 from .machine import Machine
 
@@ -63,6 +63,18 @@ class Bases:
             "vm": self.vm.name, "node": socket.gethostname(), "folder": str(backup.series.path), "count": count,
             "time": backup.manifest["time"], "checkpoint": kept,
             "files": {os.path.relpath(disk, self.root): name for disk, name in files.items()}}).encode())
+        ages.note(self.vm, self.last_time())
+
+    def last_time(self) -> str:
+        """Of the newest good backup in any series. Empty if there is none."""
+        return max((record["time"] for record in self.records().values() if record["vm"] == self.vm.name), default="")
+
+    def rename(self, series: str) -> None:
+        """Lets a series keep its checkpoint, although the VM has another name now."""
+        for name in self.by_series().get(series, ("", []))[1]:
+            os.setxattr(self.folder.handle, XATTR_MADE + name, os.fsencode(f"{self.vm.name}/backup {series}"))
+        if record := self.records().get(series):
+            os.setxattr(self.folder.handle, XATTR_BACKUP + series, json.dumps(record | {"vm": self.vm.name}).encode())
 
     def give_up(self, series: str, checkpoints: list[str]) -> None:
         for name in checkpoints:

@@ -1,12 +1,11 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """What csvadm asks. Each answer is one JSON object, with the key "error" if the command has failed.
 
-clone|backup|restore|series|move REQUEST OPERAND   REQUEST is JSON
-domain NAME                                        the files that a libvirt domain writes
-freeze MANAGER NAME SOCKET                         see agent.py
+MODULE REQUEST OPERAND       calls main() of that module, such as backup. REQUEST is JSON
+domain NAME                  the files that a libvirt domain writes
+freeze MANAGER NAME SOCKET   see agent.py
 """
 import ctypes
-import errno
 import importlib
 import json
 import os
@@ -14,15 +13,12 @@ import signal
 from pathlib import Path
 
 from hyperv.cli import printable
-from launch.errors import BUSY, INVALID, MISSING, LaunchError
+from launch.errors import LaunchError
 from launch.node import Node
 
-from .context import ENDING, Context, Failure, Json
+from .context import ENDING, Context, Failure, Json, as_failure
 
 PR_SET_PDEATHSIG = 1  # prctl(2)
-OF_STATUS = {INVALID: "inval", BUSY: "busy", MISSING: "noent"}
-OF_ERRNO = {errno.ENOENT: "noent", errno.EEXIST: "exist", errno.EBUSY: "busy", errno.ENOSPC: "nospc",
-            errno.ENOTDIR: "notdir"}
 
 
 def attempt(context: Context, verb: str, operand: str) -> Json:
@@ -31,12 +27,8 @@ def attempt(context: Context, verb: str, operand: str) -> Json:
         return result
     except ModuleNotFoundError as error:
         raise Failure("io", f"Python's module {error.name} is missing", "install the package python3-libnbd") from error
-    except LaunchError as error:
-        raise Failure(OF_STATUS.get(error.status, "io"), str(error)) from error
-    except OSError as error:
-        name = f"{error.filename}: " if error.filename else ""
-        raise Failure(OF_ERRNO.get(error.errno or 0, "io"), f"{name}{error.strerror or error}",
-                      "free some space" if error.errno == errno.ENOSPC else "") from error
+    except (LaunchError, OSError) as error:
+        raise as_failure(error) from error
     finally:
         context.interruptible = False
         context.end_progress()

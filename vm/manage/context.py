@@ -14,12 +14,15 @@ from pathlib import Path
 from typing import Any
 
 from launch.directory import with_real_names
-from launch.errors import LaunchError
+from launch.errors import BUSY, INVALID, MISSING, LaunchError
 from launch.node import Node
 
 Json = dict[str, Any]
 ENDING = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)
 LINE_S, BAR_S = 1.0, 0.2
+OF_STATUS = {INVALID: "inval", BUSY: "busy", MISSING: "noent"}
+OF_ERRNO = {errno.ENOENT: "noent", errno.EEXIST: "exist", errno.EBUSY: "busy", errno.ENOSPC: "nospc",
+            errno.ENOTDIR: "notdir"}
 
 
 class Failure(Exception):
@@ -28,6 +31,21 @@ class Failure(Exception):
     def __init__(self, code: str, message: str, hint: str = "") -> None:
         super().__init__(with_real_names(message))
         self.code, self.hint = code, hint
+
+    def pass_interrupt(self) -> None:
+        """For a handler that goes on after any other failure."""
+        if self.code == "intr":
+            raise self
+
+
+def as_failure(error: Failure | LaunchError | OSError) -> Failure:
+    if isinstance(error, LaunchError):
+        return Failure(OF_STATUS.get(error.status, "io"), str(error))
+    if isinstance(error, OSError):
+        name = f"{error.filename}: " if error.filename else ""
+        return Failure(OF_ERRNO.get(error.errno or 0, "io"), f"{name}{error.strerror or error}",
+                       "free some space" if error.errno == errno.ENOSPC else "")
+    return error
 
 
 class Context:

@@ -315,6 +315,7 @@ def test_json_keys(site, folder):
     """test_nodes and test_ha check the commands that change the cluster."""
     n1, n2, _ = site.nodes
     spare, top = site.instance.lun_url(2), MOUNT_POINT
+    (folder / "all/.csvfs").mkdir(parents=True)
     site.target.erase(2)
     for node, script in ((n1, f"""
             lun check: {spare}
@@ -335,6 +336,7 @@ def test_json_keys(site, folder):
             vm create: small --import {folder}/echo.raw --memory 32M --accel tcg --volume vol2
             vm clone: small twin
             vm backup: twin {folder}/twin
+            vm backup --all: --to {folder}/all --exclude small
             vm delete: twin --yes
             vm restore --check: {folder}/twin
             vm restore --salvage --disk: disk0 --output {top}/one.qcow2 {folder}/twin

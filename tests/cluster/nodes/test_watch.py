@@ -36,6 +36,9 @@ def top(node):
 
 def test_a_vm_its_lock_wait_and_the_names_in_rules_and_manual(cluster, place):
     n1, n2 = cluster.node("n1"), cluster.node("n2")
+    n2.run(["sh", "-ec", f"""mkdir -p {MOUNT_POINT}/vms/idle; cd {MOUNT_POINT}/vms/idle; truncate -s 1M a.raw
+        printf '[vm]\\nname = idle\\nmemory = 32\\n[disk 0]\\npath = a.raw\\n' >idle.ini
+        {CSVADM} vm backup --all --to /run/unmounted || rm -r {MOUNT_POINT}/vms"""])  # for the metrics of backups
     with Agent(n2, vm="watched") as vm:
         vm.open("disk", f"{place}/disk.img", "O_RDWR|O_CREAT")
         vm.fill("disk", 3 << 20)

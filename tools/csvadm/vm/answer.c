@@ -5,6 +5,7 @@
 #include "lib/base/try.h"
 #include "tools/csvadm/vm/domains.h"
 #include "tools/csvadm/vm/guests.h"
+#include "tools/csvadm/vm/roster.h"
 #include "tools/csvadm/vm/target.h"
 
 enum csv_err csv_cmd_node_answer(struct csv_call *c)
@@ -15,6 +16,7 @@ enum csv_err csv_cmd_node_answer(struct csv_call *c)
 	} topics[] = {
 		{ "domains", csv_domains_answer },
 		{ "guests", csv_guests_answer },
+		{ "vms", csv_roster_answer },
 	};
 
 	for (const struct topic *t = topics; t < topics + sizeof(topics) / sizeof(topics[0]); t++) {

@@ -129,9 +129,34 @@ static enum csv_err clone_vm(struct csv_call *c, json_t *request)
 	return ask(c, "clone", request, name);
 }
 
+/* The result lists each VM, also beside an error. */
+static enum csv_err backup_all(struct csv_call *c, json_t *request)
+{
+	const char *dest = csv_value(c, "--to");
+	const json_t *failed;
+
+	if (c->argc > 1 || csv_value(c, "--checkpoint"))
+		return csv_usage(c, "--all takes neither a VM nor --checkpoint, and its folder follows --to");
+	if (!dest)
+		return csv_missing(c, "--to");
+	if (!*dest)
+		return csv_fail(&c->why, CSV_USAGE, "for the timer, set DESTINATION in /etc/csvfs/backup.conf",
+				"--to needs a folder");
+	TRY(csv_vm_need_root(c));
+	json_object_del(request, "to");
+	TRY(ask(c, "backup_all", request, dest));
+	failed = csv_json_find(json_object_get(c->result, "vms"), "state", "failed");
+	if (failed)
+		return csv_fail(&c->why, CSV_IO, "correct what the warnings say, or add --exclude",
+				"not all VMs are backed up; the first that has failed is %.100s",
+				csv_json_text(failed, "vm"));
+	if (json_array_size(json_object_get(c->result, "unread_volumes")))
+		return csv_fail(&c->why, CSV_IO, "see csvadm status", "not all volumes could be searched for VMs");
+	return CSV_OK;
+}
+
 static enum csv_err backup(struct csv_call *c, json_t *request)
 {
-	const char *dest = c->argv[2];
 	struct csv_vm_target vm;
 	uint64_t count;
 
@@ -139,8 +164,14 @@ static enum csv_err backup(struct csv_call *c, json_t *request)
 		if (!strncmp(g->option->name, "keep-", strlen("keep-")) && !csv_number(g->value, 1, KEEP_MAX, &count))
 			return csv_usage(c, "--%s needs a number from 1 to %u, not '%.40s'", g->option->name, KEEP_MAX,
 					 g->value);
+	if (csv_flag(c, "--all"))
+		return backup_all(c, request);
+	if (csv_value(c, "--to") || csv_value(c, "--exclude"))
+		return csv_usage(c, "--to and --exclude need --all");
+	if (c->argc < 3)
+		return csv_usage(c, "the argument %s is missing", c->argc < 2 ? "VM" : "DIR");
 	TRY(add_vm(c, request, &vm));
-	return ask(c, "backup", request, dest);
+	return ask(c, "backup", request, c->argv[2]);
 }
 
 static enum csv_err list_backups(struct csv_call *c, json_t *request)
@@ -186,6 +217,17 @@ static enum csv_err restore(struct csv_call *c, json_t *request)
 	return ask(c, "restore", request, source);
 }
 
+/* So that vm backup --all continues the VM's series. */
+static void carry_identity(const struct csv_call *c, json_t *moved)
+{
+	struct csv_call sub = *c;
+	json_auto_t *request = json_pack("{sO}", "definition", json_object_get(moved, "definition"));
+
+	if (ask(&sub, "identity", request, csv_json_text(moved, "old_definition")))
+		csv_warning(&sub, "vm backup --all will begin a new series: %s", sub.why.text);
+	json_decref(sub.result);
+}
+
 /* The helper has renamed the old definition, and leaves a record with which a second run can continue. */
 static enum csv_err move(struct csv_call *c, json_t *request)
 {
@@ -205,6 +247,7 @@ static enum csv_err move(struct csv_call *c, json_t *request)
 	if (!access(csv_json_text(moved, "old_definition"), F_OK)) {
 		csv_autostart_copy(c, vm.name, csv_json_text(moved, "old_definition"),
 				   csv_json_text(moved, "definition"));
+		carry_identity(c, moved);
 		err = csv_vm_delete_files(c, csv_json_text(moved, "old_definition"), vm.name);
 	}
 	if (!err) {

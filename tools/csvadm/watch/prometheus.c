@@ -9,6 +9,8 @@
 
 #include "lib/base/log.h"
 #include "lib/base/version.h"
+#include "lib/host/statedir.h"
+#include "lib/text/json.h"
 #include "tools/csvadm/output/text.h"
 
 struct metric {
@@ -396,6 +398,35 @@ static void print_guests(FILE *out, const struct csv_guests *guests)
 	}
 }
 
+/* vm/manage/ages.py writes the file. A node that has made no backup has none. */
+static void print_backups(FILE *out)
+{
+	static const struct metric
+	    last = { "backup_timestamp_seconds", "gauge",
+		     "The time of the data in a VM's last good backup, as Unix time. 0 if it has none." },
+	    scheduled = { "backup_scheduled", "gauge", "Whether csvadm vm backup --all has found the VM." };
+	char path[CSV_STATE_PATH_MAX];
+	json_auto_t *rows = json_load_file(csv_state_path("backups.json", path), 0, NULL);
+	struct writer w = begin(out, "csvfs_vm_", &last);
+	const json_t *row;
+	size_t i;
+
+	json_array_foreach(rows, i, row)
+	{
+		w.vm = csv_json_text(row, "vm");
+		if (json_is_integer(json_object_get(row, "time")))
+			put(with(&w, "definition", csv_json_text(row, "definition")),
+			    (uint64_t)csv_json_int(row, "time"));
+	}
+	w = begin(out, "csvfs_vm_", &scheduled);
+	json_array_foreach(rows, i, row)
+	{
+		w.vm = csv_json_text(row, "vm");
+		put(with(&w, "definition", csv_json_text(row, "definition")),
+		    json_is_true(json_object_get(row, "scheduled")));
+	}
+}
+
 void csv_prometheus_print(FILE *out, const struct csv_sample *s, const struct csv_guests *guests)
 {
 	print_node(out, s);
@@ -404,4 +435,5 @@ void csv_prometheus_print(FILE *out, const struct csv_sample *s, const struct cs
 	for (enum io_figure figure = 0; figure < IO_FIGURES; figure++)
 		print_io(out, s, figure);
 	print_guests(out, guests);
+	print_backups(out);
 }
