@@ -57,6 +57,16 @@ static inline void csv_list_push_front(struct csv_list *head, struct csv_list *e
 {
 	csv_list_insert(head, e);
 }
+/* Moves all entries of `from` to `to`, which need not be initialised. */
+static inline void csv_list_take_all(struct csv_list *from, struct csv_list *to)
+{
+	csv_list_init(to);
+	if (csv_list_empty(from))
+		return;
+	*to = *from;
+	to->next->prev = to->prev->next = to;
+	csv_list_init(from);
+}
 /* Leaves e empty, so that removing twice is harmless. */
 static inline void csv_list_del(struct csv_list *e)
 {

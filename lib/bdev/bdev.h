@@ -43,6 +43,7 @@ enum csv_io_op {
 #define CSV_IO_PATIENT 2u /* of the synchronous helpers: does not take LUNFULL for an answer (csv_bdev_on_full) */
 #define CSV_IO_UNSTABLE 4u /* write: its memory may change in flight, so bdev_keep.h sends its copy instead */
 #define CSV_IO_TRANSIENT 8u /* write: no part of the volume, and may be lost, so bdev_keep.h neither keeps nor counts it */
+#define CSV_IO_FINAL 16u /* write or flush: bdev_keep.h has no copy afterwards, so it ends only after a check of the LUN (F9) */
 
 struct csv_io {
 	enum csv_io_op op;

@@ -500,7 +500,7 @@ enum csv_err csv_disk_new(struct csv_bdev *inner, bool rdonly, bool cached, cons
 	d->paths = *paths;
 	csv_list_init(&d->held);
 	csv_list_init(&d->inflight);
-	csv_list_init(&d->flushed);
+	csv_list_init(&d->unchecked);
 	init_locks(d);
 	csv_guard_init(&d->guard, &d->dev, &csv_disk_guard_ops, &d->lock, &d->changed);
 	csv_survey_init(&d->survey, &paths->surveyor);

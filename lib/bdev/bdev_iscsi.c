@@ -220,6 +220,8 @@ static void loop(struct iscsi_dev *d)
 			csv_iscsi_resume(d);
 		else if (d->direct_works && !d->on_trial)
 			csv_iscsi_return(d);
+		else if (!ctl && d->answers.due)
+			csv_iscsi_confirm(d);
 		else if (!ctl)
 			csv_iscsi_pump(d, 1000);
 		else if (csv_iscsi_pr_run(d, ctl)) /* else again, on the next session */
@@ -407,6 +409,7 @@ static struct iscsi_dev *create(unsigned flags)
 	csv_list_init(&d->ctls);
 	csv_list_init(&d->queue);
 	csv_list_init(&d->retry);
+	csv_list_init(&d->unchecked);
 	csv_list_init(&d->inflight);
 	csv_iscsi_port_init(d);
 	d->turn_ms = csv_mono_ms();

@@ -10,11 +10,6 @@
  * answer. Step 4 registers the key on every path (F6).
  *
  * Nobody else of this host uses the disk (O_EXCL), so step 1 covers all its commands.
- *
- * A flush counts only if the target has not lost its memory since the writes before it (J4).  The kernel takes the unit
- * attentions that would tell, and logs in again without a word.  But with its memory the target loses our registration,
- * unless it keeps those for longer (APTPL): then it counts PRGENERATION from 0 again.  So after each flush the keys are
- * read, and only the way back registers again.  What it has found lost makes the device's generation grow.
  */
 #include <poll.h>
 #include <stdio.h>
@@ -26,13 +21,12 @@
 #include "lib/scsi/pr.h"
 
 #define TICK_MS 1000
-#define KEY_GONE "this host's reservation key is gone"
 
 /* Lock held. */
 static bool may_end(const struct disk_dev *d)
 {
 	return d->closing && d->ninflight == 0 && d->verifying == 0 && csv_list_empty(&d->held) &&
-	       csv_list_empty(&d->flushed);
+	       csv_list_empty(&d->unchecked);
 }
 
 static void rest(struct disk_dev *d, unsigned ms)
@@ -85,8 +79,7 @@ static bool has_old_session(struct csv_bdev *dev)
 	return d->route.moved || (is_set(d, &d->path_lost) && !d->awaited);
 }
 
-/* For the watch: the thread may be about to wait for longer than it should. */
-static void note_looks(struct disk_dev *d, bool begins)
+void csv_disk_note_looks(struct disk_dev *d, bool begins)
 {
 	pthread_mutex_lock(&d->lock);
 	d->looks_ms = begins ? csv_mono_ms() : 0;
@@ -111,7 +104,7 @@ static enum csv_err end_commands(struct disk_dev *d, struct csv_scsi_port *port)
 		csv_guard_set_state(&d->guard, CSV_PATH_PAUSED, "waiting for the writes of a lost session");
 	while ((ms = csv_guard_wait_left(&d->guard, csv_mono_ms())) > 0) {
 		poll(NULL, 0, ms < TICK_MS ? (int)ms : TICK_MS);
-		note_looks(d, true); /* the LUN is not silent */
+		csv_disk_note_looks(d, true); /* the LUN is not silent */
 	}
 	return CSV_OK;
 }
@@ -454,107 +447,7 @@ static void way_back(struct disk_dev *d)
 		rest(d, TICK_MS);
 	prepare_looks(d, &l, conflicted, checks);
 	look_until(d, &l);
-	note_looks(d, false);
-}
-
-/* ---- flushes (J4) ------------------------------------------------------------------------------- */
-
-static void take_all(struct csv_list *from, struct csv_list *to)
-{
-	csv_list_init(to);
-	while (!csv_list_empty(from)) {
-		struct csv_list *e = from->next;
-
-		csv_list_del(e);
-		csv_list_push_back(to, e);
-	}
-}
-
-/*
- * The target has lost its memory, or does not answer.  With a guard the flushes are made again after the way back.
- * Without: a flush ends, and its caller finds the generation grown; a write that was to be durable has failed.
- */
-static void not_counted(struct disk_dev *d, struct disk_req *req, bool lost)
-{
-	bool again;
-
-	pthread_mutex_lock(&d->lock);
-	again = d->guard.has_owner || !lost;
-	if (again) {
-		csv_disk_want_check(d, lost ? KEY_GONE : "no path to the LUN");
-		csv_list_push_back(&d->held, &req->link);
-	}
-	pthread_mutex_unlock(&d->lock);
-	if (!again)
-		csv_disk_finish(req, req->io.op == CSV_IO_FLUSH ? CSV_OK : CSV_IO);
-}
-
-/*
- * A write that was to be durable, and a way back since it was sent that has found the target's memory lost: the key
- * that is there was registered again, and says nothing about this write.  Who asked for a flush compares himself.
- */
-static bool is_outdated(struct disk_dev *d, const struct disk_req *req)
-{
-	return req->io.op == CSV_IO_WRITE && req->generation != csv_bdev_generation(&d->dev);
-}
-
-static void send_again(struct disk_dev *d, struct disk_req *req)
-{
-	pthread_mutex_lock(&d->lock);
-	csv_list_push_back(&d->held, &req->link);
-	pthread_mutex_unlock(&d->lock);
-	csv_disk_send_held(d);
-}
-
-static void not_flushed(struct disk_dev *d, struct disk_req *req, enum csv_err err)
-{
-	bool held;
-
-	pthread_mutex_lock(&d->lock);
-	held = csv_disk_hold_for_check(d, req, err);
-	pthread_mutex_unlock(&d->lock);
-	if (!held)
-		csv_disk_finish(req, err);
-}
-
-/* One SYNCHRONIZE CACHE, if the kernel may have dropped any, and one look serve all flushes that had ended before. */
-static void verify_flushes(struct disk_dev *d)
-{
-	bool lost = false, unflushed = false;
-	enum csv_err err, flush_err;
-	struct csv_list mine;
-	uint64_t key;
-
-	pthread_mutex_lock(&d->lock);
-	take_all(&d->flushed, &mine);
-	d->verifying++;
-	key = d->guard.key;
-	pthread_mutex_unlock(&d->lock);
-	csv_list_each(struct disk_req, req, &mine, link)
-		unflushed |= req->unflushed;
-	pthread_mutex_lock(&d->pr_lock); /* a fence may have it for long, and the target be well */
-	note_looks(d, true);
-	flush_err = unflushed ? csv_disk_sync_cache(d) : CSV_OK;
-	err = key && flush_err == CSV_OK ? csv_disk_look_for_key(d, key, &lost) : CSV_OK;
-	note_looks(d, false);
-	pthread_mutex_unlock(&d->pr_lock);
-	d->key_seen_ms = csv_mono_ms();
-	if (lost)
-		csv_bdev_generation_bump(&d->dev);
-	csv_list_drain(struct disk_req, req, &mine, link) {
-		csv_list_del(&req->link);
-		if (flush_err != CSV_OK)
-			not_flushed(d, req, flush_err);
-		else if (err != CSV_OK || lost)
-			not_counted(d, req, lost);
-		else if (is_outdated(d, req))
-			send_again(d, req);
-		else
-			csv_disk_finish(req, CSV_OK);
-	}
-	pthread_mutex_lock(&d->lock);
-	d->verifying--;
-	pthread_mutex_unlock(&d->lock);
+	csv_disk_note_looks(d, false);
 }
 
 /* ---- the loop -------------------------------------------------------------------------------------- */
@@ -590,82 +483,25 @@ static void check_key(struct disk_dev *d, uint64_t key)
 	csv_bdev_generation_bump(&d->dev);
 	pthread_mutex_lock(&d->lock);
 	if (d->guard.has_owner)
-		csv_disk_want_check(d, KEY_GONE);
+		csv_disk_want_check(d, CSV_GUARD_KEY_GONE);
 	pthread_mutex_unlock(&d->lock);
-}
-
-/* The LUN has just been confirmed, so the late answers count.  Lock held. */
-static void take_answered(struct disk_dev *d, struct csv_list *done)
-{
-	for (struct csv_list *at = d->held.next, *next; at != &d->held; at = next) {
-		struct disk_req *req = csv_list_entry(at, struct disk_req, link);
-
-		next = at->next;
-		if (!req->answered || req->generation != csv_bdev_generation(&d->dev))
-			continue;
-		req->answered = false;
-		csv_list_del(at);
-		csv_list_push_back(req->verify ? &d->flushed : done, at);
-	}
-}
-
-/* F9.  If the kernel has counted new errors during a quick check, a full one follows. */
-static void confirm_lun(struct disk_dev *d, uint64_t key, unsigned confirm)
-{
-	bool lost = false, needs_key = false;
-	uint64_t errors, began_ns;
-	struct csv_list done;
-	enum csv_err err;
-
-	csv_list_init(&done);
-	csv_notice_await(&d->guard);
-	pthread_mutex_lock(&d->pr_lock);
-	note_looks(d, true);
-	began_ns = csv_mono_ns();
-	err = csv_disk_confirm_id(d, confirm, &needs_key);
-	errors = csv_survey_errors(&d->survey); /* only now, because a LUN may refuse a page each time */
-	if (err == CSV_OK && key && needs_key)
-		err = csv_disk_look_for_key(d, key, &lost);
-	note_looks(d, false);
-	pthread_mutex_unlock(&d->pr_lock);
-	pthread_mutex_lock(&d->lock);
-	if (lost || (err != CSV_OK && d->answers.doubted))
-		csv_bdev_generation_bump(&d->dev);
-	if (err != CSV_OK || lost)
-		csv_disk_want_check(d, err == CSV_IDENTITY ? CSV_OTHER_LUN : lost ? KEY_GONE : "no path to the LUN");
-	else if (confirm & CSV_CONFIRM_FULLY)
-		d->known_errors = errors;
-	else if (errors != d->known_errors)
-		d->confirm |= CSV_CONFIRM_FULLY;
-	csv_answers_checked(&d->answers, began_ns, csv_mono_ns(), err == CSV_OK && !lost);
-	d->confirm &= ~(confirm | CSV_CONFIRM_QUICKLY);
-	if (!d->answers.doubted && !d->confirm)
-		take_answered(d, &done);
-	pthread_mutex_unlock(&d->lock);
-	csv_list_drain(struct disk_req, req, &done, link) {
-		csv_list_del(&req->link);
-		csv_disk_finish(req, CSV_OK);
-	}
-	csv_disk_send_held(d);
 }
 
 static void step(struct disk_dev *d)
 {
-	bool dead, check, flushed, held;
-	unsigned confirm;
-	uint64_t key, due_key;
+	bool dead, check, unchecked, held, confirm;
+	uint64_t due_key;
 	enum csv_err err;
 
 	pthread_mutex_lock(&d->lock);
 	dead = csv_guard_dead(&d->guard, &err);
 	check = d->check;
-	flushed = !csv_list_empty(&d->flushed);
+	unchecked = !csv_list_empty(&d->unchecked);
 	held = !csv_list_empty(&d->held);
-	confirm = d->confirm;
-	key = d->guard.has_owner ? d->guard.key : 0;
-	due_key = d->key_due ? key : 0;
+	confirm = d->confirm || d->answers.due || unchecked;
+	due_key = d->key_due && d->guard.has_owner ? d->guard.key : 0;
 	d->key_due = false;
-	if (dead ? !held && !flushed : !check && !confirm && !flushed && !due_key)
+	if (dead ? !held && !unchecked : !check && !confirm && !due_key)
 		csv_disk_wait(d, &d->changed, TICK_MS);
 	pthread_mutex_unlock(&d->lock);
 	if (dead)
@@ -673,9 +509,7 @@ static void step(struct disk_dev *d)
 	else if (check)
 		way_back(d);
 	else if (confirm)
-		confirm_lun(d, key, confirm);
-	else if (flushed)
-		verify_flushes(d);
+		csv_disk_check_answers(d);
 	else if (due_key)
 		check_key(d, due_key);
 	else

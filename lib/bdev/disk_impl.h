@@ -5,7 +5,8 @@
  *
  *   bdev_disk.c    open, close, reservations
  *   disk_io.c      requests: held, sent to the kernel, judged by their errors, sent again
- *   disk_guard.c   the device's thread: the way back after a conflict or a lost path (F2), flushes that count (J4)
+ *   disk_guard.c   the device's thread: the way back after a conflict or a lost path (F2)
+ *   disk_check.c   the check before an answer counts (J4, F9)
  *   disk_watch.c   the thread that enforces the path time-out
  *   disk_survey.c  whether the kernel may have repeated a write (F3); disk_facts.c: what the kernel says of the paths
  *   disk_frames.c  whether the portals drop large frames
@@ -37,7 +38,7 @@
 #define DISK_IO_TRIES 3       /* of a request that fails with EIO while the path is good */
 
 struct disk_req {
-	struct csv_list link;       /* held, inflight or flushed */
+	struct csv_list link;       /* held, inflight or unchecked */
 	struct disk_dev *d;
 	struct csv_io io;           /* to the device inside */
 	struct csv_io *user;        /* the caller's */
@@ -48,8 +49,7 @@ struct disk_req {
 	unsigned repeats;           /* because another LUN may have answered it (F9) */
 	unsigned losses;            /* how often it has failed with its path */
 	uint64_t lost_ms;           /* `sent_ms` of the first of those */
-	bool answered;              /* with success, but late: it waits in `held` for the LUN's confirmation (F9) */
-	bool verify;                /* after that it goes to `flushed` */
+	bool needs_key;             /* it counts only if the key is still there (J4) */
 	bool refused;               /* by a reservation conflict */
 	bool unflushed;             /* the kernel may have dropped this flush, or the write's FUA */
 };
@@ -118,9 +118,9 @@ struct disk_dev {
 	pthread_cond_t changed;
 	struct csv_list held;       /* requests that wait for the gate */
 	struct csv_list inflight;   /* oldest first */
-	struct csv_list flushed;    /* flushes that wait for their verification */
+	struct csv_list unchecked;  /* requests that have succeeded, and wait for a check of the LUN (J4, F9) */
 	unsigned ninflight;
-	unsigned verifying;         /* taken off `flushed` */
+	unsigned verifying;         /* taken off `unchecked` */
 	unsigned shut;              /* the gate is shut while this is not 0, or `check` is set */
 	bool check;                 /* the way back is to be gone before anything is sent */
 	unsigned confirm;           /* enum csv_confirm: so it is until the thread has confirmed the LUN (F9), after any notice (F10) */
@@ -176,6 +176,12 @@ void csv_disk_finish(struct disk_req *req, enum csv_err err);
 /* ---- disk_guard.c ---- */
 extern const struct csv_guard_ops csv_disk_guard_ops;
 void *csv_disk_thread(void *arg);
+/* For the watch: the thread may be about to wait for longer than it should. */
+void csv_disk_note_looks(struct disk_dev *d, bool begins);
+
+/* ---- disk_check.c ---- */
+/* Checks the LUN, for `confirm` and for the requests in `unchecked`.  Then it ends those, or holds them again. */
+void csv_disk_check_answers(struct disk_dev *d);
 
 /* ---- disk_redirect.c ---- */
 unsigned csv_disk_portals(struct csv_bdev *dev, char list[CSV_RELAY_PORTALS][CSV_TCP_ADDRESS_SIZE]);

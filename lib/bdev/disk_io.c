@@ -14,7 +14,7 @@
  * So is any request after a unit attention that the kernel has taken, because another LUN may have answered it (F9).
  *
  * A flush, and a write with FUA where the disk has none, ends only after a look whether the target is still the one
- * that took the writes (J4, disk_guard.c).
+ * that took the writes (J4, disk_check.c).  So does a request whose answer needs the LUN's confirmation (F9, guard.h).
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -133,7 +133,7 @@ static void io_done(struct csv_io *io, enum csv_err err)
 	enum disk_doubt doubt = judge_write(d, req, err);
 	uint64_t errors = csv_survey_errors(&d->survey);
 	enum csv_err dead;
-	bool later, again, late;
+	bool later, again, waits;
 
 	pthread_mutex_lock(&d->lock);
 	if (!d->guard.key) /* a tool that is alone on the LUN, and could end no session */
@@ -141,7 +141,8 @@ static void io_done(struct csv_io *io, enum csv_err err)
 	if (doubt != DISK_NO_DOUBT)
 		csv_disk_note_doubt(d, doubt);
 	again = doubt || (err == CSV_OK && doubts_lun(d, req, errors));
-	late = err == CSV_OK && csv_answers_note(&d->answers, csv_mono_ns(), d->guard.has_owner);
+	waits =
+	    err == CSV_OK && csv_answers_note(&d->answers, csv_mono_ns(), io->flags & CSV_IO_FINAL, d->guard.has_owner);
 	if (err == CSV_OK && d->inflight.next == &req->link)
 		d->advanced_ms = d->answers.last_ns / CSV_NS_PER_MS;
 	csv_list_del(&req->link);
@@ -154,20 +155,16 @@ static void io_done(struct csv_io *io, enum csv_err err)
 		csv_bdev_generation_bump(&d->dev);
 	if (err != CSV_CONFLICT && (req->refused || (err == CSV_OK && io->op == CSV_IO_WRITE)))
 		d->conflict_ms = d->checks = 0;
-	later = err == CSV_OK && is_flush(req);
-	req->unflushed = later && d->dev.drops_flushes && d->dev.cache_mode != CSV_CACHE_OFF && !d->rdonly;
-	later &= req->unflushed || (d->cached && d->guard.key && !(io->op == CSV_IO_WRITE && d->dev.geo.fua));
+	req->needs_key = err == CSV_OK && is_flush(req);
+	req->unflushed = req->needs_key && d->dev.drops_flushes && d->dev.cache_mode != CSV_CACHE_OFF && !d->rdonly;
+	req->needs_key &= req->unflushed || (d->cached && d->guard.key && !(io->op == CSV_IO_WRITE && d->dev.geo.fua));
+	later = err == CSV_OK && (again || waits || req->needs_key);
 	if (csv_guard_dead(&d->guard, &dead)) {
-		err = err != CSV_OK || later || again || late ? dead : CSV_OK;
+		err = err != CSV_OK || later ? dead : CSV_OK;
 		later = false;
-	} else if (err == CSV_OK && (again || late)) {
-		req->answered = !again;
-		req->verify = later;
-		d->confirm |= late ? CSV_CONFIRM_QUICKLY : 0;
-		csv_list_push_back(&d->held, &req->link);
-		later = true;
 	} else if (later) {
-		csv_list_push_back(&d->flushed, &req->link);
+		d->confirm |= d->answers.doubted ? CSV_CONFIRM_QUICKLY : 0;
+		csv_list_push_back(again ? &d->held : &d->unchecked, &req->link);
 	} else {
 		later = csv_disk_hold_for_check(d, req, err);
 	}
@@ -178,7 +175,7 @@ static void io_done(struct csv_io *io, enum csv_err err)
 	}
 	/* Last, for with it the device may be closed. */
 	d->ninflight--;
-	if (later || d->shut || d->closing || d->guard.state != CSV_PATH_ONLINE)
+	if (later || d->answers.due || d->shut || d->closing || d->guard.state != CSV_PATH_ONLINE)
 		pthread_cond_broadcast(&d->changed);
 	pthread_mutex_unlock(&d->lock);
 }
@@ -191,7 +188,6 @@ static void send(struct disk_dev *d, struct disk_req *req)
 	csv_list_push_back(&d->inflight, &req->link);
 	d->ninflight++;
 	req->sent_ms = csv_mono_ms();
-	req->answered = false;
 	req->reading = d->survey.reading;
 	req->generation = csv_bdev_generation(&d->dev);
 	pthread_mutex_unlock(&d->lock);
@@ -281,8 +277,8 @@ void csv_disk_open_gate(struct disk_dev *d)
 void csv_disk_fail_all(struct disk_dev *d, enum csv_err err)
 {
 	pthread_mutex_lock(&d->lock);
-	while (!csv_list_empty(&d->held) || !csv_list_empty(&d->flushed)) {
-		struct csv_list *from = csv_list_empty(&d->held) ? &d->flushed : &d->held;
+	while (!csv_list_empty(&d->held) || !csv_list_empty(&d->unchecked)) {
+		struct csv_list *from = csv_list_empty(&d->held) ? &d->unchecked : &d->held;
 		struct disk_req *req = csv_list_entry(from->next, struct disk_req, link);
 
 		csv_list_del(&req->link);

@@ -76,19 +76,29 @@ unsigned csv_guard_confirm_after(uint64_t idle_ns, bool has_owner)
 	return has_owner && idle_ns >= CSV_GUARD_GAP_MS * CSV_NS_PER_MS ? CSV_CONFIRM_QUICKLY : 0;
 }
 
-bool csv_answers_note(struct csv_answers *a, uint64_t now_ns, bool has_owner)
+bool csv_answers_note(struct csv_answers *a, uint64_t now_ns, bool final, bool has_owner)
 {
+	bool waits;
+
 	a->doubted |= now_ns - a->last_ns >= CSV_GUARD_GAP_MS * CSV_NS_PER_MS + CSV_GUARD_LATE_TRIPS * a->trip_ns;
 	a->doubted &= has_owner;
 	a->last_ns = now_ns;
-	return a->doubted;
+	waits = has_owner && (final || a->doubted);
+	a->due |= waits || (has_owner && now_ns - a->checked_ns >= CSV_GUARD_BUSY_MS * CSV_NS_PER_MS);
+	return waits;
 }
 
-void csv_answers_checked(struct csv_answers *a, uint64_t began_ns, uint64_t now_ns, bool confirmed)
+void csv_answers_begin_check(struct csv_answers *a, uint64_t now_ns)
 {
-	CSV_ASSERT(began_ns <= now_ns);
-	if (confirmed && (!a->trip_ns || now_ns - began_ns < a->trip_ns))
-		a->trip_ns = now_ns - began_ns;
+	a->checked_ns = now_ns;
+	a->due = false;
+}
+
+void csv_answers_end_check(struct csv_answers *a, uint64_t now_ns, bool confirmed)
+{
+	CSV_ASSERT(a->checked_ns <= now_ns);
+	if (confirmed && (!a->trip_ns || now_ns - a->checked_ns < a->trip_ns))
+		a->trip_ns = now_ns - a->checked_ns;
 	a->doubted &= !confirmed;
 	a->last_ns = now_ns;
 }

@@ -17,10 +17,12 @@ struct csv_scsi_port;
 #define CSV_GUARD_HOLD_MIN_MS 2000u  /* how long the direct path must work before redirected I/O returns to it */
 #define CSV_GUARD_HOLD_MAX_MS 64000u /* and the most, for a path that keeps failing */
 #define CSV_GUARD_REFUSED "the LUN refuses this host's writes though it is registered"
+#define CSV_GUARD_KEY_GONE "this host's reservation key is gone"
 #define CSV_GUARD_DROPS_FRAMES "the path to the target drops large frames; check the MTU of its ports"
 /* After so long without a request, the LUN is confirmed before the next (F9).  Two runs of tgtadm swap a LUN in 1.2 ms. */
 #define CSV_GUARD_IDLE_MS 250u
 #define CSV_GUARD_GAP_MS 1u /* the same with one command, on a mount's device */
+#define CSV_GUARD_BUSY_MS 100u /* a mount that never pauses sends that command this often, beside its requests */
 /* An answer is late after a silence of CSV_GUARD_GAP_MS and so many round trips.  This bounds the cost of its check. */
 #define CSV_GUARD_LATE_TRIPS 4u
 /* A request that has lost so many sessions or paths shows that they do not work, even if logins succeed. */
@@ -33,14 +35,17 @@ enum csv_confirm {
 };
 
 /*
- * F9: a request can be delayed on its way, and then reach a LUN that has been swapped meanwhile.  So a late answer, and
- * each one after it, counts only when a later check has confirmed the LUN and the device's generation is still the one
- * in which the request was sent.  Otherwise the request is sent again.
+ * F9: a LUN can be swapped between a check and the request that follows it.  So some answers count only when a check
+ * that began after them has confirmed the LUN, and the device's generation is still the one in which the request was
+ * sent.  Otherwise the request is sent again.  These are the answers to CSV_IO_FINAL, a late answer, and each one after
+ * a late one.  Any other write still has its copy, and a check that fails makes the generation grow (J4).
  */
 struct csv_answers {
-	uint64_t last_ns; /* when the LUN last answered a request, or was confirmed */
-	uint64_t trip_ns; /* the shortest time that a confirmation has taken; 0: there was none */
-	bool doubted;     /* an answer was late, and the LUN has not been confirmed since */
+	uint64_t last_ns;    /* when the LUN last answered a request, or was confirmed */
+	uint64_t checked_ns; /* when the last check began */
+	uint64_t trip_ns;    /* the shortest time that a confirmation has taken; 0: there was none */
+	bool doubted;        /* an answer was late, and the LUN has not been confirmed since */
+	bool due;            /* a check must follow the answers so far; requests may go on meanwhile */
 };
 
 /* The result of one attempt to recover the path. */
@@ -122,9 +127,10 @@ enum csv_path_state csv_guard_decide(enum csv_guard_outcome outcome, bool may_re
 /* The enum csv_confirm that a request needs if none has been under way for `idle_ns`, or 0. */
 unsigned csv_guard_confirm_after(uint64_t idle_ns, bool has_owner);
 /* The LUN has answered a request.  Returns whether the answer must wait for a confirmation. */
-bool csv_answers_note(struct csv_answers *a, uint64_t now_ns, bool has_owner);
-/* A check that began at `began_ns` has ended. */
-void csv_answers_checked(struct csv_answers *a, uint64_t began_ns, uint64_t now_ns, bool confirmed);
+bool csv_answers_note(struct csv_answers *a, uint64_t now_ns, bool final, bool has_owner);
+/* A check begins, which covers the answers so far.  Then it ends. */
+void csv_answers_begin_check(struct csv_answers *a, uint64_t now_ns);
+void csv_answers_end_check(struct csv_answers *a, uint64_t now_ns, bool confirmed);
 /* When to give up a path that was lost at `since`. */
 uint64_t csv_guard_deadline(uint64_t since, uint64_t now, unsigned timeout_ms);
 /* The pause that follows one of `ms` between two attempts.  The first is CSV_GUARD_BACKOFF_MIN_MS. */

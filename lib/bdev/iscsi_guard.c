@@ -408,30 +408,32 @@ void csv_iscsi_take_over(struct iscsi_dev *d)
 				  : "ending the session of the crashed csvfs");
 }
 
+/* F9.  Requests wait meanwhile only if `confirm` has asked for the check. */
 void csv_iscsi_confirm(struct iscsi_dev *d)
 {
 	uint64_t key = csv_guard_has_owner(&d->guard) ? csv_guard_owner_key(&d->guard) : 0;
 	unsigned keys = 1, confirm = d->confirm;
 	bool gate = d->gate, needs_key, confirmed;
-	uint64_t began_ns = csv_mono_ns();
+	struct csv_list covered;
 	uint32_t generation;
 	enum csv_err err;
 
-	d->gate = false;
+	csv_list_take_all(&d->unchecked, &covered);
+	csv_answers_begin_check(&d->answers, csv_mono_ns());
+	d->gate &= !confirm;
 	d->confirm = 0;
-	err = csv_guard_confirm_id(&d->port, d->dev.lun_id, confirm, &needs_key);
+	err = csv_guard_confirm_id(&d->port, d->dev.lun_id, confirm | CSV_CONFIRM_QUICKLY, &needs_key);
 	if (err == CSV_OK && key && needs_key)
 		err = csv_pr_count_key(&d->port, key, &keys, &generation);
+	confirmed = err == CSV_OK && keys && d->up;
+	if (!confirmed)
+		csv_bdev_generation_bump(&d->dev);
+	csv_iscsi_end_checked(&covered, confirmed);
 	if (!d->up)
 		return;
 	d->gate = gate;
-	confirmed = err == CSV_OK && keys;
-	csv_answers_checked(&d->answers, began_ns, csv_mono_ns(), confirmed);
-	d->confirm &= ~(unsigned)CSV_CONFIRM_QUICKLY; /* the commands that were answered meanwhile are older */
-	if (confirmed)
-		csv_iscsi_end_answered(d);
-	else if (d->answers.doubted)
-		csv_bdev_generation_bump(&d->dev);
+	csv_answers_end_check(&d->answers, csv_mono_ns(), confirmed);
+	d->confirm &= ~(unsigned)CSV_CONFIRM_QUICKLY; /* this check has just done that */
 	if (err == CSV_UNREACH)
 		csv_iscsi_note_not_ready(d, &(uint64_t){ 0 }, "not ready");
 	if (confirmed || err == CSV_UNREACH || d->check)
@@ -439,7 +441,7 @@ void csv_iscsi_confirm(struct iscsi_dev *d)
 	d->check = true;
 	snprintf(d->reason, sizeof(d->reason), "%s",
 		 err == CSV_IDENTITY ? CSV_OTHER_LUN
-		 : err == CSV_OK     ? "this host's reservation key is gone"
+		 : err == CSV_OK     ? CSV_GUARD_KEY_GONE
 				     : "the LUN cannot be identified");
 }
 

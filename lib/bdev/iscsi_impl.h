@@ -91,7 +91,7 @@ struct iscsi_req {
 };
 
 struct iscsi_cmd {
-	struct csv_list link;  /* retry or inflight */
+	struct csv_list link;  /* retry, inflight or unchecked */
 	struct iscsi_dev *d;
 	struct iscsi_req *req;
 	enum csv_io_op op;
@@ -105,7 +105,7 @@ struct iscsi_cmd {
 	uint64_t lost_ms;      /* when the first of them stopped serving it */
 	bool ignored;          /* one of them answered pings, but not this command */
 	uint64_t generation;   /* of the device, when it was sent */
-	bool answered;         /* with success, but late: it waits in `retry` for the LUN's confirmation (F9) */
+	bool waits;            /* its answer needs the LUN's confirmation (F9) */
 	bool refused;          /* by a reservation conflict */
 	uint64_t refused_ms;   /* when that first happened without an owner */
 	int nvec;
@@ -238,6 +238,7 @@ struct iscsi_dev {
 	char login_error[160];
 	struct csv_scsi_port port;
 	struct csv_list queue, retry, inflight;
+	struct csv_list unchecked;  /* commands that have succeeded, and wait for the next csv_iscsi_confirm() */
 	unsigned ninflight;
 	uint32_t max_transfer;      /* bytes */
 	uint64_t max_unmap;         /* bytes */
@@ -378,8 +379,8 @@ enum csv_err csv_iscsi_probe_again(struct iscsi_dev *d);
 /* True if a command may be sent now (F2). */
 bool csv_iscsi_may_issue(const struct iscsi_dev *d);
 void csv_iscsi_issue(struct iscsi_dev *d);
-/* The LUN has just been confirmed: ends the commands whose answers have waited for that. */
-void csv_iscsi_end_answered(struct iscsi_dev *d);
+/* A check of the LUN has ended.  Ends the commands in `cmds`, which have waited for it, or sends them again. */
+void csv_iscsi_end_checked(struct csv_list *cmds, bool confirmed);
 /* After the context was destroyed: takes back the commands that libiscsi has forgotten without a call-back. */
 void csv_iscsi_reclaim(struct iscsi_dev *d);
 /* Ends all that is queued with err; nothing may be under way. */

@@ -3,7 +3,7 @@
  * Requests: split into commands, issued, retried, ended.
  *
  * A request waits in `queue` until all of it has been handed out to commands.  A
- * command is either under way (`inflight`) or waits to be sent (`retry`): anew,
+ * command is under way (`inflight`), waits for a check of the LUN (`unchecked`), or waits to be sent (`retry`): anew,
  * because the target was busy, because its session was lost, or in case another LUN has answered it.
  */
 #include <stdio.h>
@@ -195,7 +195,6 @@ static bool send_cmd(struct iscsi_dev *d, struct iscsi_cmd *cmd)
 
 	cmd->sent_ms = csv_mono_ms();
 	cmd->generation = csv_bdev_generation(&d->dev);
-	cmd->answered = false;
 	count_write(cmd, 1);
 	switch (cmd->op) {
 	case CSV_IO_READ:
@@ -241,7 +240,8 @@ void csv_iscsi_issue(struct iscsi_dev *d)
 {
 	uint64_t now_ns = csv_mono_ns(), now = now_ns / CSV_NS_PER_MS;
 
-	if (csv_iscsi_may_issue(d) && !d->single && !d->ninflight && !csv_iscsi_idle(d))
+	if (csv_iscsi_may_issue(d) && !d->single && !d->ninflight &&
+	    !(csv_list_empty(&d->queue) && csv_list_empty(&d->retry)))
 		d->confirm = csv_guard_confirm_after(now_ns - d->answers.last_ns, csv_guard_has_owner(&d->guard));
 	while (csv_iscsi_may_issue(d)) {
 		struct iscsi_cmd *cmd = due_retry(d, now);
@@ -320,23 +320,14 @@ static void skip_transferred(struct iscsi_cmd *cmd, const struct csv_scsi_cmd *a
 		cmd->tries.retries = 0;
 }
 
-static void await_confirmation(struct iscsi_cmd *cmd)
+void csv_iscsi_end_checked(struct csv_list *cmds, bool confirmed)
 {
-	cmd->answered = true;
-	cmd->d->confirm |= CSV_CONFIRM_QUICKLY;
-	again(cmd, 0);
-}
-
-void csv_iscsi_end_answered(struct iscsi_dev *d)
-{
-	for (struct csv_list *at = d->retry.next, *next; at != &d->retry; at = next) {
-		struct iscsi_cmd *cmd = csv_list_entry(at, struct iscsi_cmd, link);
-
-		next = at->next;
-		if (!cmd->answered || cmd->generation != csv_bdev_generation(&d->dev))
-			continue;
-		csv_list_del(at);
-		cmd_end(cmd, CSV_OK);
+	csv_list_drain(struct iscsi_cmd, cmd, cmds, link) {
+		csv_list_del(&cmd->link);
+		if (confirmed && cmd->generation == csv_bdev_generation(&cmd->d->dev))
+			cmd_end(cmd, CSV_OK);
+		else
+			again(cmd, 0);
 	}
 }
 
@@ -347,8 +338,9 @@ static void conclude(struct iscsi_cmd *cmd, const struct csv_scsi_cmd *answer, c
 	case CSV_ACT_DONE:
 		if (cmd->op == CSV_IO_WRITE)
 			cmd->d->conflict_ms = cmd->d->checks = 0;
-		if (cmd->d->answers.doubted)
-			await_confirmation(cmd);
+		cmd->d->confirm |= cmd->d->answers.doubted ? CSV_CONFIRM_QUICKLY : 0;
+		if (cmd->waits)
+			csv_list_push_back(&cmd->d->unchecked, &cmd->link);
 		else
 			cmd_end(cmd, CSV_OK);
 		return;
@@ -410,6 +402,14 @@ static void unanswered(struct iscsi_cmd *cmd)
 	csv_iscsi_note_lost(cmd->d, "connection to the target lost");
 }
 
+/* The check behind the flush of an emulated FUA covers its write too. */
+static bool is_final(const struct iscsi_cmd *cmd)
+{
+	unsigned flags = cmd->req->io->flags;
+
+	return flags & CSV_IO_FINAL && (cmd->op == CSV_IO_FLUSH || !(flags & CSV_IO_FUA) || has_fua(cmd->d));
+}
+
 static void io_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
 {
 	struct iscsi_cmd *cmd = arg;
@@ -424,7 +424,8 @@ static void io_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
 	csv_iscsi_read_answer(cmd->task, status, &answer);
 	if (cmd->d->inflight.next == &cmd->link)
 		cmd->d->advanced_ms = cmd->d->turn_ms;
-	csv_answers_note(&cmd->d->answers, csv_mono_ns(), !cmd->d->single && csv_guard_has_owner(&cmd->d->guard));
+	cmd->waits = csv_answers_note(&cmd->d->answers, csv_mono_ns(), is_final(cmd),
+				      !cmd->d->single && csv_guard_has_owner(&cmd->d->guard));
 	cmd->lost_ms = cmd->losses = 0;
 	cmd->ignored = false;
 	take_back(cmd);
@@ -441,6 +442,7 @@ void csv_iscsi_reclaim(struct iscsi_dev *d)
 
 void csv_iscsi_fail_all(struct iscsi_dev *d, enum csv_err err)
 {
+	csv_iscsi_end_checked(&d->unchecked, false);
 	csv_list_drain(struct iscsi_req, req, &d->queue, link) {
 		req->err = err;
 		req_step(d, req);
@@ -467,5 +469,6 @@ const struct iscsi_cmd *csv_iscsi_stuck(struct iscsi_dev *d)
 
 bool csv_iscsi_idle(struct iscsi_dev *d)
 {
-	return csv_list_empty(&d->queue) && csv_list_empty(&d->retry) && d->ninflight == 0;
+	return csv_list_empty(&d->queue) && csv_list_empty(&d->retry) && csv_list_empty(&d->unchecked) &&
+	       d->ninflight == 0;
 }

@@ -130,6 +130,16 @@ static void fail_dependents(struct keep_dev *k, enum csv_err err)
 
 /* ---- sending and answering -------------------------------------------------------------------- */
 
+/* F9.  Whether the request's success leaves data on the LUN alone, so that it could not be sent again. */
+static bool is_final(const struct keep_dev *k, const struct csv_io *io)
+{
+	bool uncached = k->write_through && !k->unsure;
+
+	if (io->op == CSV_IO_FLUSH)
+		return !uncached || k->store.used;
+	return io->op == CSV_IO_WRITE && (uncached || io->flags & CSV_IO_FUA);
+}
+
 /* These two are called with the lock, and release it. */
 static void send_unlock(struct keep_dev *k, struct keep_req *req)
 {
@@ -144,6 +154,7 @@ static void send_unlock(struct keep_dev *k, struct keep_req *req)
 	k->inflight++;
 	k->reserved += req->pages;
 	req->covers = k->seq;
+	req->io.flags |= is_final(k, &req->io) ? CSV_IO_FINAL : 0;
 	req->dropped = k->write_through && !k->unsure && k->below->drops_flushes;
 	if (modifies(req)) {
 		csv_list_push_back(&k->writing, &req->link);
@@ -196,7 +207,7 @@ static void wrote(struct keep_dev *k, struct keep_req *req)
 	k->seq++;
 	if (fua && !req->dropped) {
 		keep_store_drop_range(&k->store, req->io.off, req->io.len);
-	} else if (fua || (k->write_through && !k->unsure && !cache_lost(k))) {
+	} else if (fua || (req->io.flags & CSV_IO_FINAL && k->write_through && !k->unsure && !cache_lost(k))) {
 		keep_store_drop_range(&k->store, req->io.off, req->io.len);
 		k->unkept = k->seq;
 		k->want_flush |= !k->write_through;

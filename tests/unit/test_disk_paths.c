@@ -3,6 +3,7 @@
 /* A kernel disk whose paths fail, come and go, or lead to another LUN, while the kernel reports no error. */
 #include <sys/sysmacros.h>
 
+#include "lib/bdev/bdev_keep.h"
 #include "tests/unit/disk_rig.h"
 
 #define DATA 10u
@@ -27,15 +28,21 @@ static void write_done(struct csv_io *io, enum csv_err err)
 	w->done = err == CSV_OK ? 1 : 2;
 }
 
-static void begin(struct write *w, enum csv_io_op op)
+static void begin_with(struct write *w, enum csv_io_op op, unsigned flags)
 {
 	*w = (struct write){ .vec = { w->data, FAKE_BLOCK } };
 	w->io = (struct csv_io){
 		.op = op, .off = DATA * FAKE_BLOCK, .len = FAKE_BLOCK, .iov = &w->vec, .niov = 1, .arg = w
 	};
 	w->io.done = write_done;
+	w->io.flags = flags;
 	memset(w->data, 'w', FAKE_BLOCK);
 	csv_bdev_submit(a.dev, &w->io);
+}
+
+static void begin(struct write *w, enum csv_io_op op)
+{
+	begin_with(w, op, 0);
 }
 
 static void begin_write(struct write *w)
@@ -255,6 +262,59 @@ static void test_late_answer_counts_only_from_the_right_lun(void **state)
 	}
 }
 
+/* A mount whose first check has taken so long that no prompt answer after it is late. */
+static void open_kept(void)
+{
+	struct write w;
+
+	lun.name = 'A';
+	open_with(1, true);
+	a.dev->geo.fua = true;
+	assert_int_equal(csv_bdev_keep(a.dev, CSV_KEEP_TOOL_BYTES, &a.dev), CSV_OK);
+	fake_hang_commands(&lun, true);
+	usleep(CSV_GUARD_GAP_MS * 1000);
+	begin(&w, CSV_IO_READ);
+	usleep(20 * 1000);
+	fake_hang_commands(&lun, false);
+	assert_true(reached(&w.done, 1));
+}
+
+/* The LUN is swapped between two requests that follow each other at once.  The other one has the same key. */
+static void test_swap_without_a_pause_loses_no_write(void **state)
+{
+	enum { FLUSHED, FUA, WRITE_THROUGH, NEVER_FLUSHED };
+
+	for (int kind = FLUSHED; kind <= NEVER_FLUSHED; kind++) {
+		bool has_copy = kind == FLUSHED || kind == NEVER_FLUSHED;
+		struct write w, keeps_busy;
+
+		setup(state);
+		lun.write_through = kind == WRITE_THROUGH;
+		open_kept();
+		fake_park(&lun, 0);
+		begin_with(&w, CSV_IO_WRITE, kind == FUA ? CSV_IO_FUA : 0);
+		AWAIT(host->nwaiting == 1);
+		begin(&keeps_busy, CSV_IO_READ);
+		LOCKED(lun.name = 'B');
+		fake_let_go(&lun, 0);
+		while (kind == NEVER_FLUSHED && !a.paused)
+			if (keeps_busy.done)
+				begin(&keeps_busy, CSV_IO_READ);
+		if (kind == FLUSHED && w.done)
+			begin(&w, CSV_IO_FLUSH);
+		assert_true(reached(&a.paused, 1));
+		assert_true(kind == NEVER_FLUSHED || !w.done);
+		LOCKED(lun.cache[DATA][0] = lun.media[DATA][0] = 0);
+		LOCKED(lun.name = 'A');
+		assert_true(reached(&w.done, 1) && reached(&keeps_busy.done, 1));
+		assert_int_equal(w.done, 1);
+		if (has_copy)
+			assert_int_equal(csv_bdev_flush(a.dev), CSV_OK);
+		assert_int_equal(LOCKED(lun.cache[DATA][0]), 'w');
+		node_close(&a);
+	}
+}
+
 /* As on a LUN that reports a recovered error for each command. */
 static void test_errors_that_go_on_hold_no_request_for_ever(void **state)
 {
@@ -297,6 +357,7 @@ int main(void)
 		cmocka_unit_test_setup(test_first_write_after_idleness_waits_for_the_right_lun, setup),
 		cmocka_unit_test(test_request_that_another_lun_has_answered_is_sent_again),
 		cmocka_unit_test(test_late_answer_counts_only_from_the_right_lun),
+		cmocka_unit_test(test_swap_without_a_pause_loses_no_write),
 		cmocka_unit_test_setup(test_errors_that_go_on_hold_no_request_for_ever, setup),
 		cmocka_unit_test(test_status_of_dm_multipath),
 	};

@@ -511,6 +511,31 @@ static void test_fua_refused(void **state)
 	csv_bdev_close(dev);
 }
 
+/* Safety rules: F9 */
+static void test_final_requests_end_after_a_check(void **state)
+{
+	struct node n;
+
+	node_open_at(&n, PROXY_A_LUN, 0xa, PATH_MS);
+	for (unsigned fua = 0; fua <= CSV_IO_FUA; fua++) {
+		char block[BLOCK] = { 0 };
+		uint64_t generation;
+
+		proxy("clear %d", PROXY_A);
+		proxy("append %d ops=0x5e status=0", PROXY_A);
+		for (int i = 0; i < 20; i++)
+			assert_int_equal(csv_bdev_write(n.dev, AT, block, BLOCK, CSV_IO_FINAL | fua), CSV_OK);
+		assert_true(proxy("hits %d", PROXY_A) >= 20);
+		/* The copies of earlier writes are sent again too if a check fails. */
+		generation = csv_bdev_generation(n.dev);
+		proxy("clear %d", PROXY_A);
+		proxy("answer %d ops=0x5e count=1 " INVALID_OPCODE, PROXY_A);
+		assert_int_equal(write_new(n.dev, BLOCK, CSV_IO_FINAL | fua), CSV_OK);
+		assert_true(csv_bdev_generation(n.dev) > generation);
+	}
+	node_close(&n);
+}
+
 static int setup(void **state)
 {
 	if (!rig_possible)
@@ -549,6 +574,7 @@ int main(void)
 		WITH_PROXY(test_redirects),
 		WITH_PROXY(test_synchronize_cache),
 		WITH_PROXY(test_fua_refused),
+		WITH_PROXY(test_final_requests_end_after_a_check),
 	};
 
 	return RIG_RUN(tests);
