@@ -73,7 +73,8 @@ class Vm:
 
 
 @pytest.fixture
-def vm(mnt, tmp_path):
+def vm(mnt, tmp_path, monkeypatch):
+    monkeypatch.setenv("CSV_STATE_DIR", str(tmp_path))
     return Vm(mnt, tmp_path / "series")
 
 
@@ -127,7 +128,9 @@ def test_retention_merges_backups_away(vm):
     assert vm.back_up("--keep-last", "1")["disks"][0]["kind"] == "incremental"
     vm.holds("0006")
     run("backup", "remove", vm.dest, "--vm", vm.ini, code=USAGE)
+    assert f'csvfs_vm_backup_scheduled{{vm="a",definition="{vm.ini}"}} 0' in run("metrics").stdout
     run("backup", "remove", vm.dest, "--vm", vm.ini, "--yes")
+    assert "csvfs_vm_backup" not in run("metrics").stdout
     assert not vm.dest.exists() and vm.checkpoints() == 0
 
 
@@ -173,6 +176,14 @@ def test_a_broken_chain_and_foreign_files_cost_no_sound_backup(vm):
     assert last["removed"] == ["0003", "0004"] and "notes is no part of a backup" in last["warnings"]
     run("backup", "remove", vm.dest, "--yes", code=USAGE)
     vm.holds("0001", "0005")
+    (vm.dest / "0001/notes").unlink()
+    (notes := vm.dest / "2026.part/notes").parent.mkdir()
+    notes.touch()
+    assert "notes is no part" in run("backup", "remove", vm.dest, "--yes", code=USAGE).stderr and notes.exists()
+    vm.back_up("--keep-last", "1")
+    notes.parent.rename(vm.dest / "0006.part")
+    run("vm", "backup", vm.ini, vm.dest, "--keep-last", "1", code=USAGE)
+    assert (vm.dest / "0006.part/notes").exists()
 
 
 def test_a_chain_is_judged_by_its_content(vm):

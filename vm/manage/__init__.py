@@ -20,6 +20,7 @@ identity  the ID of a VM, which its series has in its name
 destination   the folder that the nodes share for vm backup --all
 ages      the times of the last backups, for the metrics
 backup_all, backup_one   vm backup --all, and its process for one VM
+doctor    finds the checkpoints that no backup needs
 owners    who owns a restored VM
 damage    finds and records damage in a backup
 brake     slows a guest that outwrites a move

@@ -32,7 +32,7 @@ def editing(context: Context) -> Iterator[dict[Key, Json]]:
     """A failure costs no backup."""
     path, rows = context.node.drained.with_name(FILE), {}
     with contextlib.ExitStack() as stack:
-        with contextlib.suppress(OSError, ValueError):
+        with contextlib.suppress(OSError, ValueError, KeyError, TypeError):
             lock = os.open(path.parent, os.O_RDONLY)
             stack.callback(os.close, lock)
             fcntl.flock(lock, fcntl.LOCK_EX)

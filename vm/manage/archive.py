@@ -8,6 +8,7 @@ import fcntl
 import json
 import os
 import re
+import stat
 import zlib
 from collections.abc import Iterator
 from pathlib import Path
@@ -27,7 +28,7 @@ MERGING = "merging.json"  # the manifest of a backup that is being removed (rete
 LOCK, READERS = ".lock", ".readers"  # A backup locks the first. A restore shares the second, and a merge locks it.
 NUMBER = "[0-9]{4,9}"
 OWN_FILE = (r"\.?(disk\d+\.(qcow2|crc32)|(manifest|merging)\.json|damaged(\.disk\d+)?|definition\.ini|domain\.xml|"
-            r"nvram(-template)?|tpm|firmware|kernel|initrd|dtb)(\.new)?")
+            r"nvram(-template)?|tpm|firmware|kernel|initrd|dtb|owner)(\.new)?")
 TIME = "%Y-%m-%dT%H:%M:%SZ"
 SCHEMA = 1
 MODE = 0o666  # of new files. The umask makes it 0600, unless the folder has a default ACL.
@@ -103,8 +104,19 @@ def names(folder: Directory, merging: bool = False) -> list[str]:
 def refuse_foreign(folder: Directory) -> None:
     """Before the folder of a backup is removed."""
     for name in folder.names():
-        if not re.fullmatch(OWN_FILE, name):
+        if not re.fullmatch(OWN_FILE, name) or stat.S_ISDIR(folder.find(name).status.st_mode):
             raise Failure("inval", f"{folder.path / name} is no part of a backup", "move it away")
+
+
+def remove_drafts(series: Directory) -> None:
+    """What interrupted runs have left. A foreign one stays, and is an error if a merge may need its name."""
+    for name in (name for name in series.names() if re.fullmatch(rf"{NUMBER}\.part", name)):
+        try:
+            refuse_foreign(series.folder(name))
+            series.remove(name)
+        except (Failure, LaunchError):
+            if series.has(name.removesuffix(".part")):
+                raise
 
 
 class Backup:

@@ -8,7 +8,6 @@ So after a crash at any point, the newest complete backup still has its checkpoi
 """
 import contextlib
 import errno
-import fnmatch
 import os
 import time
 import zlib
@@ -180,8 +179,7 @@ def newest(context: Context, folder: Directory) -> Backup | None:
 
 
 def tidy(own: OwnCheckpoints, folder: Directory, last: Backup | None) -> None:
-    for draft in fnmatch.filter(folder.names(), "[0-9]*.part"):
-        folder.remove(draft)
+    archive.remove_drafts(folder)
     own.delete(keep=last.manifest["checkpoint"] if last else None)
 
 

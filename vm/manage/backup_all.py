@@ -105,12 +105,10 @@ class Run:
                 member.load(self.context)  # This says why.
                 raise Failure("io", "libvirt has not told its UUID", "run the command again")
             self.back_up(member, vm_id, wait)
-        except BlockingIOError:
-            pass
         except (Failure, LaunchError, OSError) as error:
             failure = as_failure(error)
             failure.pass_interrupt()
-            if not self.has_left(member):
+            if (wait or not isinstance(error, BlockingIOError)) and not self.has_left(member):
                 row = self.report(member, FAILED, "; ".join(filter(None, (str(failure), failure.hint))))
                 self.note(vm_id or member.name, row)
 
@@ -118,9 +116,11 @@ class Run:
         """Only its own node knows the UUID of a domain that is not defined here."""
         if not member.definition and not member.uuid:
             return any((row["vm"], row["manager"]) == (member.name, member.manager) for row in state["vms"].values())
-        with contextlib.suppress(OSError):
+        try:
             return (identity.of(self.context, member) or member.name) in state["vms"]
-        return False
+        except (Failure, LaunchError, OSError) as error:
+            as_failure(error).pass_interrupt()
+            return member.name in state["vms"]
 
     def finish(self, roster: Roster, state: Json) -> None:
         if state["began"] == self.dest.began:

@@ -45,6 +45,7 @@ def of(context: Context, member: Member, create: bool = False) -> str | None:
     """None: it has none yet, or only its own node knows it. With `create`, the caller keeps other nodes away."""
     if not member.definition:
         return member.uuid and hashlib.sha256(member.uuid.lower().encode()).hexdigest()[:2 * BYTES]
+    member.check_online()
     record = Record(context, member.definition)
     if create and not record.get():
         record.set(os.urandom(BYTES).hex())

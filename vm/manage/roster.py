@@ -27,6 +27,7 @@ class Member:
     """node: None while it is stopped; definition: of a csvadm VM; uuid: of a domain that this node's libvirt knows.
 
     by_disks: it is stopped and another VM has its name, so csvadm can find it only by its disks.
+    offline: its definition lies on a volume that would block.
     """
     name: str
     manager: str
@@ -34,13 +35,19 @@ class Member:
     definition: str | None = None
     uuid: str | None = None
     by_disks: bool = False
+    offline: bool = False
 
     @property
     def key(self) -> tuple[str, str]:
         """Tells it from the others during one command, wherever it runs."""
         return self.manager, self.definition or self.uuid or self.name
 
+    def check_online(self) -> None:
+        if self.offline:
+            raise Failure("io", f"the volume of {self.name} cannot be read now", "see csvadm status")
+
     def load(self, context: Context) -> Machine:
+        self.check_online()
         if self.manager != LIBVIRT and not self.definition:
             raise Failure("inval", f"neither csvadm nor libvirt has a definition of {self.name}",
                           "use the backups of the program that started it")
@@ -80,7 +87,10 @@ class Roster:
     def member(self, row: Json) -> Member:
         has_namesake = any(other is not row and other["name"] == row["name"] for other in self.rows)
         return Member(row["name"], row["manager"], row["node"], row["definition"], row.get("uuid"),
-                      has_namesake and not row["node"])
+                      has_namesake and not row["node"], self.is_offline(row["definition"] or ""))
+
+    def is_offline(self, path: str) -> bool:
+        return domain_owner.is_below(path, [each["dir"] for each in self.offline])
 
     def is_elsewhere(self, member: Member) -> bool:
         return member.node not in (None, self.node)
@@ -115,15 +125,15 @@ class Roster:
         """Another node may run another domain of this name. The leases of the disks tell."""
         if node == self.node:
             return True
-        for path in domain.lasting_disks(xml).values():
-            try:
-                if domain_owner.is_below(path, [each["dir"] for each in self.offline]) or (self.context.csvadm(
-                        "vhd", "info", path.removesuffix(VIEW_SUFFIX), quiet=True).get("lease") or {}).get("node"):
-                    return True
-            except Failure as failure:
-                failure.pass_interrupt()
-                return True
-        return False
+        try:
+            return any(self.is_offline(path) or self.is_leased(path) for path in domain.lasting_disks(xml).values())
+        except Failure as failure:
+            failure.pass_interrupt()
+            return True
+
+    def is_leased(self, path: str) -> bool:
+        lease = self.context.csvadm("vhd", "info", path.removesuffix(VIEW_SUFFIX), quiet=True).get("lease")
+        return bool(lease and lease["node"])
 
 
 def is_read_only(folder: str) -> bool:

@@ -8,10 +8,11 @@ from pathlib import Path
 from launch.directory import Directory
 from launch.errors import LaunchError
 
-from . import archive, damage, machine
+from . import ages, archive, damage, machine
 from .archive import Backup
 from .bases import Bases
-from .context import Context, Failure, Json
+from .context import Context, Failure, Json, as_failure
+from .roster import Roster
 
 
 def describe(context: Context, series: Directory, name: str) -> Json:
@@ -29,33 +30,42 @@ def describe(context: Context, series: Directory, name: str) -> Json:
                   "state": "damaged" if damage.is_known(backup) else "ready"}
 
 
-def remove(context: Context, series: Directory, name: str) -> Json:
-    """The newest backup goes first, so that those that an interruption leaves are whole."""
-    identity, deleted = archive.open_series(series, name), []
-    for number in [] if context.request.get("keep-files") else archive.numbers(series):
-        archive.refuse_foreign(series.folder(archive.name_of(number)))
+def free_checkpoints(context: Context, identity: str, name: str) -> list[str]:
+    """Several VMs may have the name. Only one with records of this series loses anything."""
+    deleted = []
     try:
-        bases = Bases(machine.find(context))
-    except (Failure, LaunchError) as error:
-        if getattr(error, "code", "") == "intr":
-            raise
-        context.warnings.append(f"no checkpoint is deleted: {error}")
-    else:
-        deleted = bases.by_series().get(identity, (name, []))[1]
-        bases.give_up(identity, deleted)
+        vms = [machine.find(context)] if "vm" in context.request else [
+            member.load(context) for member in Roster(context).members if member.name == name]
+        for bases in map(Bases, vms):
+            for base in (base for base in bases.all() if base.series == identity):
+                bases.give_up(base)
+                deleted += base.checkpoints
+            ages.note(bases.vm, bases.last_time())
         if not deleted:
-            context.warnings.append(f"{bases.vm.name} keeps no checkpoint for these backups")
-    removed = [] if context.request.get("keep-files") else [
-        each for each in series.names() if re.fullmatch(rf"{archive.NUMBER}(\.part)?", each)]
-    if not context.request.get("keep-files"):
-        with archive.keeping_readers_out(series):
-            for each in sorted(removed, key=lambda each: int(each.partition(".")[0]), reverse=True):
-                series.remove(each)
-        for each in filter(series.has, (archive.READERS, archive.SERIES, archive.LOCK)):
+            context.warnings.append(f"no VM named {vms[0].name if vms else name} keeps a checkpoint for these backups")
+    except (Failure, LaunchError) as error:
+        as_failure(error).pass_interrupt()
+        context.warnings.append(f"no checkpoint is deleted: {error}")
+    return deleted
+
+
+def remove(context: Context, series: Directory, name: str) -> Json:
+    identity = archive.open_series(series, name)
+    if context.request.get("keep-files"):
+        return {"vm": name, "removed": [], "checkpoints": free_checkpoints(context, identity, name)}
+    folders = sorted((each for each in series.names() if re.fullmatch(rf"{archive.NUMBER}(\.part)?", each)),
+                     key=lambda each: int(each.partition(".")[0]))
+    for each in folders:
+        archive.refuse_foreign(series.folder(each))
+    with archive.keeping_readers_out(series):
+        deleted = free_checkpoints(context, identity, name)
+        for each in reversed(folders):  # so that those that an interruption leaves are whole
             series.remove(each)
-        with contextlib.suppress(OSError):  # It may be a mount point, or hold other files.
-            os.rmdir(series.path)
-    return {"vm": name, "removed": sorted(removed), "checkpoints": deleted}
+    for each in archive.READERS, archive.SERIES, archive.LOCK:
+        series.remove(each)
+    with contextlib.suppress(OSError):  # It may be a mount point, or hold other files.
+        os.rmdir(series.path)
+    return {"vm": name, "removed": folders, "checkpoints": deleted}
 
 
 def main(context: Context, given: str) -> Json:
@@ -63,7 +73,7 @@ def main(context: Context, given: str) -> Json:
     if not series.has(archive.SERIES):
         raise Failure("noent", f"{series.path} holds no backups", "give the folder above the numbered ones")
     name = archive.read_json(series, archive.SERIES, set())["vm"]
-    if "vm" in context.request:
+    if "remove" in context.request:
         return remove(context, series, name)
     with archive.reading_series(series):
         names = map(archive.name_of, archive.numbers(series))

@@ -1,15 +1,17 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""csvadm vm backup --all on several nodes, with its timer and its metrics."""
+"""csvadm vm backup --all on several nodes, with its timer and its metrics, and doctor's check of checkpoints."""
 import json
 import re
+import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from harness.instance import ROOT
+from harness.instance import BIN, ROOT
 from metrics import Metrics
+from test_handoff_volumes import SECOND, disks  # noqa: F401
 from test_libvirt import hosts  # noqa: F401
 from test_libvirt_whole import define  # noqa: F401
 from test_migrate import hooks  # noqa: F401
@@ -34,6 +36,15 @@ def kinds(node: Any, dest: Path, vm: str) -> list[str]:
     """Of each series with this name, the first letters of its backups' kinds."""
     return sorted("".join(row["kind"][0] for row in csvadm(node, "backup", "list", series)["backups"])
                   for series in dest.glob(f"{vm}-*"))
+
+
+def follow_doctor(node: Any) -> list[str]:
+    """Runs the fixes for the checkpoints of backups as they are printed. Returns the findings."""
+    findings = json.loads(node.run([BIN / "csvadm", "--json", "doctor"], check=False).stdout)["findings"]
+    findings = [each for each in findings if each["check"] == "backup-checkpoint"]
+    for each in findings:
+        node.run(["sh", "-ec", f"PATH={BIN}:$PATH; " + each["fix"].partition("run ")[2]])
+    return [each["message"] for each in findings]
 
 
 def migrate(source: Any, target: Any) -> None:
@@ -62,6 +73,7 @@ def test_each_vm_gets_one_backup_wherever_it_runs(cluster: Any, nodes: Any, hook
     both = cluster.at_once([n1, n2], lambda node: night(node, dest, "--keep-last", "5"))
     assert sorted(row for rows in both for row in rows if "done" in row) == ["db done", "sql done", "web1 done"]
     assert [kinds(n1, dest, vm) for vm in ("db", "sql", "web1")] == [["f"], ["fii"], ["fi"]]
+    assert follow_doctor(n1) == []
 
 
 def test_namesakes_and_a_failure(nodes: Any, hosts: Any, define: Any, place: str, dest: Path,  # noqa: F811
@@ -81,6 +93,28 @@ def test_namesakes_and_a_failure(nodes: Any, hosts: Any, define: Any, place: str
     assert night(n2, dest, "--exclude", "bad") == ["bad excluded", "web1 done", "web1 elsewhere"]
     assert kinds(n1, dest, "web1") == ["fi", "fi"]
     assert len(list(dest.glob("*/0002/domain.xml"))) == len(list(dest.glob("*/0002/definition.ini"))) == 1
+    hosts[1].virsh("destroy", "web1")
+    series = next(dest.glob("*/0002/domain.xml")).parents[1]
+    shutil.move(series, tmp_path / "away")
+    assert [f"are not in {series}" in text for text in follow_doctor(n2) + follow_doctor(n2)] == [True]
+    other, = dest.glob("web1-*")
+    assert len(csvadm(n1, "backup", "remove", other, "--yes")["checkpoints"]) == 1
+
+
+def test_doctor_names_the_checkpoints_that_serve_nothing(nodes: Any, tmp_path: Path) -> None:  # noqa: F811
+    """The VM loses two disks, of which one is deleted. It has a folder for each night, and a copy."""
+    n1, home = nodes[0], f"{VMS}/web1"
+    create(n1, tmp_path, "web1", "--size", "1M", "--size", "1M")
+    csvadm(n1, "vm", "backup", "web1", tmp_path / "night0", "--thin")
+    n1.run(["sh", "-ec", rf"cd {home}; sed -i '/^\[disk [12]/,/^$/d' web1.ini; rm web1-disk2.raw"])
+    assert ["has left" in text for text in follow_doctor(n1)] == [True, True]
+    assert len(list(n1.path(home).glob("*.backup-*"))) == 1
+    n1.run(["sh", "-ec", f"cd {VMS}; cp -a web1 web2; cd web2; mv web1.ini web2.ini;"
+                         "sed -i 's/^name = .*/name = web2/' web2.ini"])
+    for folder in "night0", "night1", "night2", "night3":
+        csvadm(n1, "vm", "backup", "web1", tmp_path / folder, "--thin")
+    assert len(follow_doctor(n1)) == 2 and follow_doctor(n1) == []
+    assert [len(csvadm(n1, "vm", "checkpoint", "list", vm)["checkpoints"]) for vm in ("web1", "web2")] == [3, 0]
 
 
 def test_the_installed_service(nodes: Any, dest: Path, tmp_path: Path) -> None:  # noqa: F811
@@ -105,3 +139,20 @@ def test_the_installed_service(nodes: Any, dest: Path, tmp_path: Path) -> None: 
     assert done.returncode == 0, done.stderr
     manifest, = dest.glob("web1-*/0001/manifest.json")
     assert json.loads(manifest.read_text())["vm"] == "web1"
+
+
+def test_a_moved_vm_and_its_namesake(nodes: Any, disks: Any, dest: Path, tmp_path: Path) -> None:  # noqa: F811
+    """The namesake is a copy with the same UUID. It lies outside vms, and runs at first."""
+    n1, n2, _ = nodes
+    create(n1, tmp_path, "web1", "--volume", "vol1")
+    assert night(n1, dest) == ["web1 done"]
+    n1.run(["cp", "-a", f"{VMS}/web1", f"{VMS}/../web1"])
+    csvadm(n1, "vm", "move", "web1", "--volume", "vol2")
+    csvadm(n2, "vm", "start", f"{VMS}/../web1/web1.ini")
+    try:
+        assert sorted(night(n1, dest) + night(n2, dest)) == ["web1 done"] * 2 + ["web1 elsewhere"] * 2
+        csvadm(n2, "vm", "stop", "--all", "--force")
+        assert night(n1, dest) == ["web1 done"] * 2
+        assert kinds(n1, dest, "web1") == ["ffi", "fi"]
+    finally:
+        n1.run(["rm", "-rf", f"{SECOND}/vms", f"{VMS}/../web1"])

@@ -139,6 +139,7 @@ static void examine(struct csv_doctor *d, char *const luns[], int count)
 		csv_doctor_lun(d, luns[i], false);
 	d->area = "vm";
 	examine_guests(d);
+	csv_doctor_backups(d);
 	d->area = "libvirt";
 	csv_doctor_libvirt(d);
 	d->area = "ha";

@@ -179,22 +179,20 @@ static enum csv_err list_backups(struct csv_call *c, json_t *request)
 	return ask(c, "series", request, c->argv[1]);
 }
 
-/* The series knows the name of its VM. */
+/* Without --vm, the series knows the name of its VM. */
 static enum csv_err remove_backups(struct csv_call *c, json_t *request)
 {
 	const char *folder = c->argv[1];
-	json_auto_t *listed = NULL, *nothing = json_object();
 	struct csv_vm_target vm;
 
 	TRY(csv_vm_need_root(c));
-	TRY(ask(c, "series", nothing, folder));
-	listed = c->result;
-	c->result = NULL;
 	if (!csv_flag(c, "--keep-files") && !csv_flag(c, "--yes") &&
 	    !csv_confirm("All backups in %s will be lost. Remove them?", folder))
 		return csv_fail(&c->why, CSV_USAGE, "add --yes to confirm", "all backups in %.180s will be lost",
 				folder);
-	TRY(add_named_vm(c, request, csv_value(c, "--vm") ?: csv_json_text(listed, "vm"), &vm));
+	if (csv_value(c, "--vm"))
+		TRY(add_named_vm(c, request, csv_value(c, "--vm"), &vm));
+	json_object_set_new(request, "remove", json_true());
 	return ask(c, "series", request, folder);
 }
 
