@@ -74,7 +74,7 @@ class Bases:
         for series, record in records.items():
             if record["vm"] == self.vm.name:
                 found.setdefault(series, Base(series, self.vm.name, record))
-        return sorted(found.values(), key=lambda base: -base.record.get("count", 0))
+        return sorted(found.values(), key=lambda base: -int(base.record.get("count", 0)))
 
     def files(self, record: Json) -> Iterator[tuple[Path, Entry]]:
         """Each disk with its file of the checkpoint, if that exists. Its mark has the checkpoint's random name."""

@@ -52,7 +52,8 @@ class Member:
             raise Failure("inval", f"neither csvadm nor libvirt has a definition of {self.name}",
                           "use the backups of the program that started it")
         vm = machine.find(Context(context.node, {"vm": vars(self)}))
-        return (ByDisks if self.by_disks else Machine)(**vars(vm) | {"context": context})
+        vm.context = context
+        return ByDisks(**vars(vm)) if self.by_disks else vm
 
 
 class ByDisks(Machine):
@@ -82,7 +83,7 @@ class Roster:
         protected = [each["dir"] for each in self.volumes if each.get("original") and is_read_only(each["dir"])]
         copies = [row for row in self.rows if domain_owner.is_below(row["definition"] or "", protected)]
         self.copies = [self.member(row) for row in answer["unnamed"] + copies]
-        self.members = [self.member(row) for row in sorted(self.rows, key=lambda row: row["name"]) if row not in copies]
+        self.members = sorted((self.member(row) for row in self.rows if row not in copies), key=lambda each: each.name)
 
     def member(self, row: Json) -> Member:
         has_namesake = any(other is not row and other["name"] == row["name"] for other in self.rows)
