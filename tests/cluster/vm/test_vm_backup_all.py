@@ -1,15 +1,20 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvadm vm backup --all on several nodes, with its timer and its metrics, and doctor's check of checkpoints."""
+import fcntl
 import json
+import os
 import re
 import shutil
+import signal
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from harness.instance import BIN, ROOT
+from harness.wait import wait_until
 from metrics import Metrics
 from test_handoff_volumes import SECOND, disks  # noqa: F401
 from test_libvirt import hosts  # noqa: F401
@@ -75,6 +80,16 @@ def test_each_vm_gets_one_backup_wherever_it_runs(cluster: Any, nodes: Any, hook
     assert [kinds(n1, dest, vm) for vm in ("db", "sql", "web1")] == [["f"], ["fii"], ["fi"]]
     assert follow_doctor(n1) == []
 
+    # web1 leaves while n1 waits for its lock. n2 has not run yet, so that is no failure.
+    series, = dest.glob("web1-*")
+    with ThreadPoolExecutor() as pool, open(dest / f".csvfs/{series.name.removeprefix('web1-')}.lock") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        rows = pool.submit(night, n1, dest, "--exclude", "sql")
+        wait_until("the backup of db", lambda: list(dest.glob("db-*/0002")))
+        migrate(n1, n2)
+    assert rows.result() == ["db done", "sql excluded", "web1 elsewhere"]
+    assert night(n2, dest, "--exclude", "sql")[2] == "web1 done" and kinds(n1, dest, "web1") == ["fii"]
+
 
 def test_namesakes_and_a_failure(nodes: Any, hosts: Any, define: Any, place: str, dest: Path,  # noqa: F811
                                  tmp_path: Path) -> None:
@@ -139,6 +154,12 @@ def test_the_installed_service(nodes: Any, dest: Path, tmp_path: Path) -> None: 
     assert done.returncode == 0, done.stderr
     manifest, = dest.glob("web1-*/0001/manifest.json")
     assert json.loads(manifest.read_text())["vm"] == "web1"
+    with n1.popen([BIN / "csvadm", "vm", "backup", "--all", "--to", dest, "--progress"], stdout=subprocess.DEVNULL,
+                  stderr=subprocess.PIPE, text=True, start_new_session=True) as command:
+        assert any("backing up" in line for line in command.stderr)
+        os.killpg(command.pid, signal.SIGTERM)
+        assert "Traceback" not in command.stderr.read()
+    assert not list(dest.glob("*/*.part")) and len(csvadm(n1, "vm", "checkpoint", "list", "web1")["checkpoints"]) == 1
 
 
 def test_a_moved_vm_and_its_namesake(nodes: Any, disks: Any, dest: Path, tmp_path: Path) -> None:  # noqa: F811
