@@ -150,6 +150,7 @@ def test_resume(nodes, tmp_path):  # noqa: F811
     assert "runs on n1" in refused(n2, BUSY, "vm", "resume", "web1")
     assert health(n1) == ("paused", None, {"guest": "warning"})
     assert [(vm["state"], vm["guest"]) for vm in csvadm(n2, "vm", "list")["vms"]] == [("running", "paused")]
+    assert csvadm(n2, "vm", "show", "web1")["guest"] == "paused"
     with contextlib.closing(qmp.Client(n1.path("/run/csvfs/vm/web1.qmp"))):
         assert health(n1) == (None, None, {"guest": "warning"})
     for _ in range(2):

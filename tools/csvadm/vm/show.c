@@ -78,7 +78,8 @@ static void add_far_guest(struct csv_call *c, json_t *row, const json_t *guest)
 	struct csv_why why;
 
 	csv_out_str(row, "guest", state);
-	csv_out_str(row, "disk_state", disks);
+	if (json_object_get(row, "disk_state")) /* vm show has no such key */
+		csv_out_str(row, "disk_state", disks);
 	if (csv_guest_judge(name, csv_json_text(row, "manager"), state, &why) == CSV_GUEST_FAILED)
 		csv_warning(c, "%s; on %s, %s", why.text, node, why.hint);
 	if (*disks)
@@ -174,6 +175,19 @@ static void add_autostart(const struct csv_call *c, json_t *row)
 	csv_inventory_free(&inv);
 }
 
+static void add_guest_elsewhere(struct csv_call *c, const struct csv_vm_target *vm, json_t *row)
+{
+	struct csv_call quiet = *c;
+	struct csv_inventory inv;
+
+	if (!csv_inventory_read(&quiet, vm->name, &inv)) {
+		json_array_clear(inv.vms);
+		json_array_append(inv.vms, row);
+		add_guests_of(c, &inv, vm->node, json_object_get(inv.members, vm->node));
+	}
+	csv_inventory_free(&inv);
+}
+
 enum csv_err csv_cmd_vm_show(struct csv_call *c)
 {
 	struct csv_vm_target vm;
@@ -193,6 +207,8 @@ enum csv_err csv_cmd_vm_show(struct csv_call *c)
 	if (vm.here)
 		csv_vm_check_direct_disks(c, vm.name, NULL);
 	c->result = csv_vm_state_json(c, &vm);
+	if (*vm.node && !vm.here && !geteuid())
+		add_guest_elsewhere(c, &vm, c->result);
 	csv_why_init(&why);
 	if (*vm.definition && csv_vm_describe(vm.definition, c->result, &why))
 		csv_warning(c, "%s", why.text);
