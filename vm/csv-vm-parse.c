@@ -10,6 +10,7 @@
 #include "lib/base/version.h"
 #include "lib/text/number.h"
 #include "vm/json.h"
+#include "vm/owner.h"
 #include "vm/qcow2.h"
 #include "vm/running.h"
 
@@ -45,6 +46,27 @@ static void resolve(char **args)
 	put("warnings", warnings = json_array());
 	csv_vm_resolve_start(args[0], &start, &vm);
 	csv_vm_json_describe(&vm, out);
+}
+
+/* Records the VM as the owner of its files, and lists those that it owns.  No problem with them is an error here. */
+static void own(char **args)
+{
+	bool resolved = !csv_vm_resolve(args[0], 0, &vm, NULL);
+	json_t *list = json_array();
+
+	if (resolved)
+		csv_vm_record_owner(&vm);
+	for (const struct csv_vm_file *file = r->files; resolved && file; file = file->next) {
+		json_auto_t *record = NULL;
+
+		if (file->denial || !csv_vm_may_own(&vm, file))
+			continue;
+		record = csv_vm_owner_read(file->entry->handle);
+		if (csv_vm_owns(&vm, file->path, record))
+			json_array_append_new(list, csv_vm_json_text(file->path));
+	}
+	put("owned", list);
+	r->err = CSV_OK;
 }
 
 static json_t *held_file(const struct csv_vm_file *file)
@@ -169,6 +191,7 @@ static const struct command {
 	void (*run)(char **args);
 } commands[] = {
 	{ "resolve", "DEFINITION [BOOT_DIR [SHA256]]", 1, 3, resolve },
+	{ "own", "DEFINITION", 1, 1, own },
 	{ "find", "DEFINITION", 1, 1, find },
 	{ "container", "FILE", 1, 1, container },
 	{ "overlays", "FILE...", 1, INT32_MAX, overlays },

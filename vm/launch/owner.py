@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Records who uses a file, if csvadm could not find that out (tools/csvadm/vm/owner.h).
+"""Records who owns a file, and who uses it if csvadm could not find that out (vm/owner.h).
 
 csvadm knows the definitions in the folder vms. It cannot see a libvirt domain that is shut off on another node, or a
 definition elsewhere on the volume. A failure here does not stop a VM: a volume may be full or read-only.
@@ -13,6 +13,7 @@ from pathlib import Path
 
 from .files import File
 from .headers import XATTR_OWNER
+from .resolver import Resolver
 from .stale import read_attribute, write_attribute
 
 DEFINITIONS_MAX = 16  # for one file, so that their paths fit in the attribute
@@ -33,6 +34,11 @@ def list_users(root: Path, rows: Sequence[dict[str, str]]) -> None:
         if new := [line for row in rows if (line := json.dumps(row).encode()) not in known]:
             file.write(b"".join(b"\n" + line for line in new))
             os.fsync(file.fileno())
+
+
+def record_owner(definition: Path, resolver: Resolver) -> list[Path]:
+    """Returns the files that the VM owns, also those whose record could not be written."""
+    return [Path(path) for path in resolver.ask("own", definition)["owned"]]
 
 
 def record_definition(source: File, name: str, files: Iterable[File]) -> None:

@@ -124,6 +124,7 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
             definition.ejected = note["drives"] if incoming else 0
             stale.write_attribute(definition.source.entry, XATTR_EJECTED, None)
         if not incoming:
+            owner.record_owner(definition.source.path, node.resolver)
             owner.record_definition(definition.source, name, [*definition.files(), *filter(None, [definition.tpm])])
         for kind in ("err", "vnc", "agent", "frozen"):
             node.run_file(name, kind).unlink(missing_ok=True)

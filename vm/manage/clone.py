@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
+from launch import owner
 from launch.files import csvfs_mount
 from launch.headers import XATTR_CHECKPOINT
 from launch.resolver import Resolver
@@ -31,13 +32,12 @@ def instant(vm: Machine, name: str) -> Iterator[list[Held]]:
             own.delete()
 
 
-def clone_disk(vm: Machine, held: Held, new: Folder, has_clones: bool) -> None:
+def clone_disk(vm: Machine, held: Held, new: Folder, has_clones: bool, owned: list[Path]) -> None:
     """A template stays the parent. The VM's own parents will be merged or deleted, so such a disk is copied instead."""
-    assert vm.loaded
-    context, home, parent = vm.context, vm.loaded.source.path.parent, next(iter(vm.parents(held)), None)
+    context, parent = vm.context, next(iter(vm.parents(held)), None)
     held = Held(replace(held.part, reserved=False), held.entry, held.layers)
     if not has_clones or parent and (XATTR_CHECKPOINT in os.listxattr(held.entry.handle)
-                                     or home.name == vm.name and parent.is_relative_to(home)
+                                     or parent in owned
                                      or any(layer.size for layer in held.layers[1:])):
         new.copy_disk(held, vm.prefix)
         return
@@ -52,11 +52,13 @@ def clone_disk(vm: Machine, held: Held, new: Folder, has_clones: bool) -> None:
 
 
 def clone_parts(vm: Machine, new: Folder) -> None:
+    assert vm.loaded
+    owned = owner.record_owner(vm.loaded.source.path, vm.context.node.resolver)
     has_clones = "clones" in vm.context.csvadm("volume", "info", new.volume)["features"]
     with instant(vm, new.name) as parts:
         for held in parts:
             if held.part.kind == "disk":
-                clone_disk(vm, held, new, has_clones)
+                clone_disk(vm, held, new, has_clones, owned)
             elif held.part.kind != "cdrom":
                 write_small(vm, held, new)
 

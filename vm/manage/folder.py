@@ -14,7 +14,7 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from launch import definition, directory
+from launch import definition, directory, owner
 from launch.containers import VIEW_SUFFIX
 from launch.directory import Directory
 from launch.errors import LaunchError
@@ -249,6 +249,7 @@ class Folder:
                 raise Failure("inval", parsed["error"]["message"].replace(DRAFT, self.definition.name))
             raise Failure("inval", "cannot write the new definition, because a value has both kinds of quotes")
         self.hand_over(rights)
+        owner.record_owner(self.path / DRAFT, self.context.node.resolver)
         try:
             definition.load(self.path / DRAFT, self.context.node)
         except LaunchError as error:

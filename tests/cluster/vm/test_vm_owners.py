@@ -66,6 +66,55 @@ def test_the_disk_of_a_domain_that_is_shut_off_stays(nodes, hosts, disks, define
     assert "libvirt domain defined" in refused(n2.node, BUSY, "vm", "import", HOME, "--accel", "tcg")
 
 
+@pytest.mark.parametrize("made_by", ["create", "clone", "start", "checkpoint"])
+def test_a_vm_owns_its_files_after_its_folder_is_renamed(nodes, made_by):  # noqa: F811
+    """A VM that lacks the records, like one of release 0.3.0, gets them at its first start or checkpoint."""
+    n1, n2, _ = nodes
+    name, renamed = "web2" if made_by == "clone" else "web1", f"{VMS}/renamed"
+    n1.run(["sh", "-ec", f"mkdir -p {HOME}; cd {HOME}; truncate -s 4M base.raw;"
+                         "qemu-img create -f qcow2 -F raw -b base.raw top.qcow2"])
+    full = ["strace", "-f", "-o", "/dev/null", "-e", "inject=setxattr:error=ENOSPC"] * (made_by != "create")
+    n1.run([*full, BIN / "csvadm", "vm", "create", "web1", "--disk", f"{HOME}/top.qcow2", "--uefi", "--tpm", *SMALL])
+    if made_by == "clone":
+        csvadm(n1, "vm", "clone", "web1", name)
+    if made_by == "start":
+        csvadm(n1, "vm", "start", name)
+        csvadm(n1, "vm", "stop", name, "--force")
+    else:
+        n1.run(["touch", f"{VMS}/{name}/{name}.tpm/tpm2-00.permall"])
+    if made_by == "checkpoint":
+        for verb in ("create", "revert"):
+            csvadm(n1, "vm", "checkpoint", verb, name, "one")
+    n1.run(["mv", f"{VMS}/{name}", renamed])
+    assert csvadm(n2, "vm", "delete", f"{renamed}/{name}.ini", "--yes")["kept"] == []
+    assert not n2.path(renamed).exists()
+
+
+def test_the_record_decides_whose_a_file_is(nodes, place):  # noqa: F811
+    """Nothing but the record tells of db after its folder is renamed. A copy of web1 has the same UUID."""
+    n1 = nodes[0]
+    make_vm(n1, "own.vhd", "away.vhd", "gold.vhd")
+    n1.run(["mkdir", f"{VMS}/db"])
+    csvadm(n1, "vhd", "create", f"{VMS}/db/db.vhd", "--size", "8M", "--type", "dynamic")
+    csvadm(n1, "vm", "create", "db", "--disk", f"{VMS}/db/db.vhd", *SMALL)
+    n1.run(["sh", "-ec", f"cd {VMS}; mv db/db.vhd web1; sed -i 's,= db.vhd,= ../web1/db.vhd,' db/db.ini; mv db old;"
+                         f"touch web1/notes; mv web1/away.vhd web1/gold.vhd {place};"
+                         f"sed -i 's,= away,= {place}/away,; s,= gold,= child,' web1/web1.ini;"
+                         "printf '[disk 9]\\npath = db.vhd\\n' >>web1/web1.ini"])
+    csvadm(n1, "vhd", "create", f"{HOME}/child.vhd", "--parent", f"{place}/gold.vhd")
+    n1.run(["sh", "-ec", f"cd {VMS}; cp -a web1 copy; mv copy/web1.ini copy/copy.ini;"
+                         "sed -i 's/^name = web1/name = copy/' copy/copy.ini"])
+    assert csvadm(n1, "vm", "delete", "copy", "--yes")["kept"] == [f"{place}/away.vhd", f"{place}/gold.vhd"]
+    assert os.listdir(n1.path(f"{VMS}/copy")) == ["notes"]
+    assert "db.vhd stays, because it belongs to the VM db" in run(n1, 0, "vm", "delete", "web1", "--yes").stderr
+    assert sorted(os.listdir(n1.path(HOME))) == ["db.vhd", "notes"]
+    assert [path.name for path in n1.path(place).glob("*.vhd")] == ["gold.vhd"]
+    hypervisor.export(n1.path(HOME), hypervisor.machine("other", 1, ["D:\\db.vhd"]))
+    assert "belongs to the VM db" in refused(n1, BUSY, "vm", "import", HOME, "--accel", "tcg")
+    assert csvadm(n1, "vm", "delete", f"{VMS}/old/db.ini", "--yes")["kept"] == []
+    assert not n1.path(f"{HOME}/db.vhd").exists()
+
+
 def test_delete_needs_the_answer_of_each_member(nodes):  # noqa: F811
     n1, _, n3 = nodes
     make_vm(n1, "own.vhd")

@@ -30,6 +30,7 @@
 #include "tools/csvadm/vhd/guard.h"
 #include "tools/csvadm/vm/checkpoint.h"
 #include "tools/csvadm/volume/clones.h"
+#include "vm/owner.h"
 
 #define NS 1000000000ll
 #define OWN_XATTRS "user.csvfs."
@@ -259,6 +260,7 @@ static enum csv_err publish(struct command *cmd, struct work *w, struct csv_ckpt
 	    fchmod(w->clone, st.st_mode & (S_IRUSR | S_IRGRP | S_IROTH)) ||
 	    csv_link_unnamed(w->clone, w->part->dir, ckpt->file))
 		return csv_ckpt_fail(cmd->why, "create", ckpt->file);
+	csv_vm_inherit_owner(w->part->handle, w->clone);
 	return CSV_OK;
 }
 

@@ -29,6 +29,7 @@
 #include "tools/csvadm/vm/helper.h"
 #include "tools/csvadm/volume/clones.h"
 #include "vm/running.h"
+#include "vm/owner.h"
 
 /* csvfs learns of a close only after close(2) has returned, so a lease outlasts its program by a moment. */
 #define RELEASE_TRIES 100
@@ -208,6 +209,8 @@ static enum csv_err list_disks(struct csv_ckpt_vm *vm, json_t *containers)
 			       "%s runs on %s, and only that node knows its disks", target->name, target->node);
 	if (!err && target->here)
 		err = add_open_disks(vm, containers);
+	if (!err && vm->name)
+		csv_vm_record_owner(&vm->defined);
 	return err ? err : csv_vm_check_rights(&vm->defined, &vm->c->why);
 }
 

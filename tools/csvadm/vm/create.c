@@ -21,6 +21,7 @@
 #include "lib/text/path.h"
 #include "tools/csvadm/vm/firmware.h"
 #include "tools/csvadm/vm/print.h"
+#include "vm/owner.h"
 #include "vm/running.h"
 #include "tools/csvadm/volume/onvolume.h"
 #include "tools/csvadm/vhd/children.h"
@@ -387,6 +388,16 @@ static enum csv_err publish(struct creation *n, const char *draft)
 	return csv_sync_dir(n->dir) ? CSV_OK : fail_errno(n, "sync", n->dir);
 }
 
+/* The VM exists by now, so a failed run leaves no record on a disk of the administrator's. */
+static void record_owner(const char *definition)
+{
+	struct csv_vm vm;
+
+	if (!csv_vm_resolve(definition, 0, &vm, NULL))
+		csv_vm_record_owner(&vm);
+	csv_vm_free(&vm);
+}
+
 /* Another command may have made the VM since check(). */
 static enum csv_err claim_name(struct creation *n, int *lock)
 {
@@ -429,6 +440,8 @@ static enum csv_err create(struct creation *n)
 		err = write_draft(n, draft);
 	if (!err)
 		err = publish(n, draft);
+	if (!err && !r->for_libvirt)
+		record_owner(n->definition);
 	csv_vm_unclaim(n->dir, lock);
 	if (n->file >= 0)
 		close(n->file);

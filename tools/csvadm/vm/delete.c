@@ -35,7 +35,7 @@ struct deletion {
 	struct csv_vm vm;
 	const struct csv_vm_entry *folder; /* NULL: the VM has none of its own */
 	json_t *others;			   /* the name of another VM, by each path that it uses */
-	const char *uuid;		   /* NULL: the VM has none */
+	const char *tpm;		   /* the directory of the TPM's state, once the VM is known to own it */
 	json_t *removed, *kept;
 };
 
@@ -50,12 +50,13 @@ static enum csv_err remove_entry(struct deletion *d, const struct csv_vm_entry *
 	return CSV_OK;
 }
 
-/* The record says whom vm import has given a file. Without that, a VM owns what its definition names in its folder. */
+/* swtpm replaces its files at each change, so the record of their directory counts for them. */
 static bool is_owned(const struct deletion *d, const char *path, const json_t *record)
 {
-	if (json_object_get(record, "vm_uuid"))
-		return d->uuid && csv_json_is(record, "vm_uuid", d->uuid);
-	return d->folder && csv_path_is_below(path, d->folder->path);
+	if (d->tpm && csv_path_is_below(path, d->tpm) && !json_object_get(record, "vm") &&
+	    !json_object_get(record, "vm_uuid"))
+		return true;
+	return csv_vm_owns(&d->vm, path, record);
 }
 
 /* Says so if another VM needs a file that this one owns. */
@@ -121,7 +122,12 @@ static bool is_foreign(const struct deletion *d, const char *path)
 {
 	json_auto_t *record = csv_vm_owner_read(path);
 
-	return !is_owned(d, path, record) || is_needed(d, path, record);
+	if (is_owned(d, path, record))
+		return is_needed(d, path, record);
+	if (json_object_get(record, "vm") && !json_object_get(record, "vm_uuid") && !csv_vm_owner_is(&d->vm, record))
+		csv_warning(d->c, "%s stays, because it belongs to the VM %s; remove it if no VM needs it", path,
+			    csv_json_text(record, "vm"));
+	return true;
 }
 
 static bool keeps(struct deletion *d, const char *path, bool foreign)
@@ -187,6 +193,7 @@ static enum csv_err remove_tpm_state(struct deletion *d, const struct csv_vm_ent
 
 	if (keeps(d, state->path, is_foreign(d, state->path)))
 		return CSV_OK;
+	d->tpm = state->path;
 	TRY(remove_checkpoints(d, state->path));
 	csv_dir_each(e, "%s", state->handle)
 		if (!err && !strncmp(e.name, "tpm2-", strlen("tpm2-")))
@@ -198,14 +205,27 @@ static enum csv_err remove_tpm_state(struct deletion *d, const struct csv_vm_ent
 	return err;
 }
 
-/* vm clone, restore and move give a VM its own kernel or CD.  The mark names its inode, because cp -a copies it. */
-static bool is_own_copy(const struct csv_vm_file *file)
+/* The firmware, a kernel or a CD. */
+static bool is_own_boot_file(const struct deletion *d, const struct csv_vm_file *file)
 {
-	char inode[24] = "";
+	json_auto_t *record = NULL;
 
-	return file->role == CSV_VM_PLATFORM &&
-	       getxattr(file->entry->handle, CSV_XATTR_COPY, inode, sizeof(inode) - 1) > 0 &&
-	       strtoull(inode, NULL, 10) == file->entry->is.st.st_ino;
+	if (file->role != CSV_VM_PLATFORM || file == d->vm.nvram || !csv_vm_may_own(&d->vm, file))
+		return false;
+	record = csv_vm_owner_read(file->entry->handle);
+	return is_owned(d, file->path, record);
+}
+
+/* After a rename, the records of its files still tell that the folder is the VM's. */
+static bool has_own_folder(const struct csv_vm *vm)
+{
+	for (const struct csv_vm_file *file = vm->r.files; file; file = file->next) {
+		json_auto_t *record = file->entry && !file->denial ? csv_vm_owner_read(file->entry->handle) : NULL;
+
+		if (csv_vm_owner_is(vm, record))
+			return true;
+	}
+	return csv_vm_has_named_folder(vm);
 }
 
 static enum csv_err remove_all(struct deletion *d, const char *name)
@@ -214,16 +234,13 @@ static enum csv_err remove_all(struct deletion *d, const char *name)
 	const struct csv_vm_entry *folder = vm->definition->entry->parent;
 	enum csv_err err = csv_vm_find_users(d->c, CSV_VM_USES_ANY, vm->definition->path, d->others);
 
-	d->uuid = csv_vmdef_get(&vm->def, "vm", "uuid");
-	d->folder =
-	    folder->parent && !strcmp(folder->name, name) && strcmp(folder->path, vm->origin.root) != 0 ? folder : NULL;
+	d->folder = has_own_folder(vm) ? folder : NULL;
 	for (unsigned i = 0; !err && i < vm->ndisks; i++)
 		err = remove_chain(d, &vm->disks[i].top, vm->disks[i].shared || !strcmp(vm->disks[i].format, "lun"));
 	if (!err && vm->nvram && vm->nvram->entry)
 		err = remove_own(d, vm->nvram->path, false);
 	for (const struct csv_vm_file *file = vm->r.files; !err && file; file = file->next)
-		if (file->entry && d->folder && csv_path_is_below(file->path, d->folder->path) &&
-		    (file == vm->firmware || is_own_copy(file)))
+		if (is_own_boot_file(d, file))
 			err = remove_own(d, file->path, false);
 	if (!err && vm->tpm && vm->tpm->entry && !vm->tpm->denial)
 		err = remove_tpm_state(d, vm->tpm->entry);
@@ -232,6 +249,7 @@ static enum csv_err remove_all(struct deletion *d, const char *name)
 	for (const struct csv_vm_file *file = vm->r.files; file; file = file->next)
 		if (file->entry)
 			csv_vm_owner_drop_definition(file->entry, vm->origin.root, vm->definition->entry);
+	csv_vm_release_files(vm);
 	csv_autostart_change(d->c, name, vm->definition->path, CSV_AUTOSTART_OFF);
 	unlinkat(folder->fd, csv_arena_printf(&d->vm.r.arena, ".%s.lease", name), 0);
 	err = remove_entry(d, vm->definition->entry);

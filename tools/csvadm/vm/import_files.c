@@ -144,6 +144,10 @@ static enum csv_err check_record(struct csv_call *c, const struct csv_vm_request
 		return csv_fail(&c->why, CSV_BUSY,
 				"if no domain uses it any more, run setfattr -x " CSV_XATTR_OWNER " on the file",
 				"%.150s is a disk of the libvirt domain %.63s", path, csv_json_text(record, "domain"));
+	if (json_object_get(record, "vm") && !csv_json_is(record, "vm", request->name))
+		return csv_fail(&c->why, CSV_BUSY,
+				"if no VM uses it any more, run setfattr -x " CSV_XATTR_OWNER " on the file",
+				"%.150s belongs to the VM %.63s", path, csv_json_text(record, "vm"));
 	listed = csv_vm_owner_find_definition(record, volume, path, NULL, definition);
 	if (listed == CSV_VM_LISTED_GONE)
 		return csv_fail(&c->why, CSV_BUSY,

@@ -1,46 +1,13 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "tools/csvadm/vm/owner.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/xattr.h>
 #include <unistd.h>
 
-#include "csv/attributes.h"
-#include "lib/text/json.h"
 #include "tools/csvadm/vm/users.h"
 
 #define MOVED ".moved" /* vm/manage/move.py appends this to the old definition's name */
-
-json_t *csv_vm_owner_read(const char *path)
-{
-	static char text[XATTR_SIZE_MAX];
-	ssize_t length = getxattr(path, CSV_XATTR_OWNER, text, sizeof(text));
-	json_t *record = length > 0 ? json_loadb(text, (size_t)length, 0, NULL) : NULL;
-	struct stat st;
-
-	if (length < 0 && errno != ENODATA && errno != ENOENT && errno != EOPNOTSUPP)
-		return NULL;
-	if (record && !stat(path, &st) && (ino_t)csv_json_int(record, "inode") == st.st_ino)
-		return record;
-	json_decref(record);
-	return json_object();
-}
-
-bool csv_vm_owner_add(const struct csv_vm_entry *file, json_t *keys)
-{
-	static char text[XATTR_SIZE_MAX];
-	json_auto_t *record = csv_vm_owner_read(file->handle);
-	size_t length;
-
-	if (json_object_update(record, keys))
-		return false;
-	json_object_set_new(record, "inode", json_integer((json_int_t)file->is.st.st_ino));
-	length = json_dumpb(record, text, sizeof(text), JSON_ENSURE_ASCII);
-	errno = E2BIG;
-	return length <= sizeof(text) && !setxattr(file->handle, CSV_XATTR_OWNER, text, length, 0);
-}
 
 /* An editor gives a definition a new inode, and a rename a new path. */
 static bool is_same(const struct csv_vm_entry *definition, const char *path, const json_t *inode)
