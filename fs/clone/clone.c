@@ -3,11 +3,11 @@
  * CSV_IOC_CLONE: several files as they are at one instant, while guests write them (S4).
  *
  * 1. Pin the inodes and the counts.  From here on nothing waits for another node, and other nodes cannot change the
- * files.
+ * files.  With CSV_CLONE_ON_CUE, wait while the caller freezes its guest, whose writes still go on.
  * 2. Pause the raw views, and bring their tables into the containers.
  * 3. Stop admitting changes to any source.  A change that waits is not acknowledged, so none that follows depends on
  * it.
- * 4. Wait for the changes in flight.  This is the instant.
+ * 4. Wait for the changes in flight.  This is the instant, and the caller may thaw its guest.
  * 5. Copy the maps.  A change that waits has its part copied first, and goes on.
  * 6. Commit.
  *
@@ -23,6 +23,7 @@
 #include "fs/data/share.h"
 #include "fs/lease/lease.h"
 #include "fs/lock/volume.h"
+#include "fs/request/cue.h"
 #include "fs/request/retired.h"
 #include "fs/view/view_int.h"
 #include "lib/base/bug.h"
@@ -49,6 +50,7 @@ struct job {
 	struct csv_mount *m;
 	struct csv_ioctl_clone *io;
 	struct csv_why why;
+	struct cue cue;
 	uint64_t inodes[2 * CSV_CLONE_FILES_MAX + 1]; /* in lock order */
 	unsigned ninodes, pinned, steps;
 	unsigned current; /* the first pair whose map is not complete */
@@ -239,6 +241,20 @@ static enum csv_err stop_changes(struct job *job)
 	return err;
 }
 
+static enum csv_err wait_for_cue(struct job *job)
+{
+	uint64_t until_ns = csv_mono_ns() + CSV_CLONE_CUE_S * CSV_NS_PER_S;
+	enum csv_err err;
+
+	if (!(job->io->flags & CSV_CLONE_ON_CUE))
+		return CSV_OK;
+	err = cue_wait(&job->cue, job->r, job->pairs->to->ref.ino, until_ns);
+	if (err == CSV_TIMEOUT)
+		return csv_fail(&job->why, err, "try again, or add --no-freeze", "the guest was not frozen within %u s",
+				CSV_CLONE_CUE_S);
+	return err;
+}
+
 /* The inodes are pinned, so their attributes are read without a request. */
 static enum csv_err take_instant(struct job *job)
 {
@@ -260,6 +276,7 @@ static enum csv_err take_instant(struct job *job)
 	}
 	if (has_view) /* The flush in the pause then has little to do. */
 		TRY(csv_data_flush(job->m->data));
+	TRY(wait_for_cue(job));
 	since_ns = csv_mono_ns();
 	TRY(stop_changes(job));
 	each_pair(p, job) {
@@ -335,10 +352,12 @@ static enum csv_err clone_files(struct job *job)
 		TRY(job_run(job->m, p->from->ref, examine_body, job));
 	}
 	job->io->failed = job->io->count;
+	CSV_STOP("CLONE", "locking");
 	pthread_mutex_lock(&one_job);
 	err = pin(job);
 	if (!err)
 		err = take_instant(job);
+	cue_end(&job->cue);
 	CSV_STOP("CLONE", "instant");
 	if (!err)
 		err = copy_maps(job);

@@ -9,6 +9,7 @@
 #include "fs/clone/clone.h"
 #include "fs/fuse/ops.h"
 #include "fs/image/immutable.h"
+#include "fs/request/cue.h"
 #include "fs/view/view.h"
 
 /* NULL: answered, with `error` unless that is 0. */
@@ -121,7 +122,7 @@ static void reply_checkpoint(struct csv_freq *r)
 
 static bool checkpoint_is_sound(const struct csv_ioctl_checkpoint *io)
 {
-	bool sound = io->op <= CSV_CHECKPOINT_EXCHANGE && io->ndisks && io->ndisks <= CSV_CHECKPOINT_DISKS_MAX;
+	bool sound = io->op <= CSV_CHECKPOINT_CREATE_ON_CUE && io->ndisks && io->ndisks <= CSV_CHECKPOINT_DISKS_MAX;
 
 	for (unsigned i = 0; sound && i < io->ndisks; i++)
 		sound = memchr(io->disk[i].name, 0, sizeof(io->disk[i].name)) &&
@@ -132,7 +133,8 @@ static bool checkpoint_is_sound(const struct csv_ioctl_checkpoint *io)
 static void ioctl_checkpoint(fuse_req_t req, const struct csv_ioctl_checkpoint *ask, size_t in_size, size_t out_size)
 {
 	bool sound = in_size == sizeof(*ask) && out_size == sizeof(*ask) && checkpoint_is_sound(ask);
-	struct csv_freq *r = new_ioctl(req, sound ? 0 : EINVAL, reply_checkpoint);
+	bool refused = sound && ask->op == CSV_CHECKPOINT_CREATE_ON_CUE && fuse_req_ctx(req)->uid;
+	struct csv_freq *r = new_ioctl(req, !sound ? EINVAL : refused ? EPERM : 0, reply_checkpoint);
 
 	if (r)
 		view_checkpoint_start(r, ask);
@@ -208,11 +210,24 @@ static void ioctl_token(fuse_req_t req, uint64_t handle, size_t out_size)
 static void ioctl_clone(fuse_req_t req, const struct csv_ioctl_clone *ask, size_t in_size, size_t out_size)
 {
 	bool sound = in_size == sizeof(*ask) && out_size == sizeof(*ask) && ask->count <= CSV_CLONE_FILES_MAX &&
-		     !(ask->flags & ~(CSV_CLONE_THIN | CSV_CLONE_SETTLE));
-	struct csv_freq *r = new_ioctl(req, !sound ? EINVAL : freq_is_readonly(freq_mount(req)) ? EROFS : 0, reply_mem);
+		     !(ask->flags & ~(CSV_CLONE_THIN | CSV_CLONE_SETTLE | CSV_CLONE_ON_CUE));
+	int error = !sound ? EINVAL : freq_is_readonly(freq_mount(req)) ? EROFS : 0;
+	struct csv_freq *r;
 
+	if (!error && ask->flags & CSV_CLONE_ON_CUE && fuse_req_ctx(req)->uid)
+		error = EPERM;
+	r = new_ioctl(req, error, reply_mem);
 	if (r)
 		clone_start(r, ask);
+}
+
+static void ioctl_cue(fuse_req_t req, const struct csv_ioctl_cue *ask, size_t in_size, size_t out_size)
+{
+	bool sound = in_size == sizeof(*ask) && out_size == sizeof(*ask) && ask->op <= CSV_CUE_GIVE;
+	struct csv_freq *r = new_ioctl(req, !sound ? EINVAL : fuse_req_ctx(req)->uid ? EPERM : 0, reply_mem);
+
+	if (r)
+		cue_start(r, ask);
 }
 
 static void ioctl_extents(fuse_req_t req, uint64_t handle, const struct csv_ioctl_extents *ask, size_t in_size,
@@ -250,6 +265,8 @@ void op_ioctl(fuse_req_t req, fuse_ino_t node, unsigned cmd, void *arg, struct f
 		ioctl_token(req, fi->fh, out_size);
 	else if (cmd == CSV_IOC_CLONE && dir)
 		ioctl_clone(req, in, in_size, out_size);
+	else if (cmd == CSV_IOC_CUE && dir)
+		ioctl_cue(req, in, in_size, out_size);
 	else if (cmd == CSV_IOC_EXTENTS && !dir)
 		ioctl_extents(req, fi->fh, in, in_size, out_size);
 	else if (cmd == CSV_IOC_QUEUE)

@@ -13,6 +13,7 @@
 #include "fs/request/once.h"
 #include "fs/lease/lease_move.h"
 #include "fs/lease/vm.h"
+#include "lib/base/bug.h"
 
 #define TRIES 5u
 #define RETRY_MS 50
@@ -290,10 +291,17 @@ static enum csv_err try_create(struct ckpt_job *job)
 
 	ckpt_each_disk(d, job)
 		d->frozen = d->view->top;
+	if (err == CSV_OK && job->needs_cue) { /* Only this VM's disks are claimed, so the wait needs no limit. */
+		job->needs_cue = false;
+		err = cue_wait(&job->cue, job->r, job->io->disk[0].inode, UINT64_MAX);
+	}
 	if (err == CSV_OK)
 		err = ckpt_switch(job->disks, job->ndisks, flush_for_child, push_child);
-	if (err == CSV_OK)
+	if (err == CSV_OK) {
+		cue_end(&job->cue);
+		CSV_STOP("CHECKPOINT", "sealing");
 		return ckpt_in_parallel(job->disks, job->ndisks, seal_parent);
+	}
 	ckpt_each_disk(d, job)
 		drop_child(d);
 	return err;
@@ -309,6 +317,7 @@ static enum csv_err create(struct ckpt_job *job)
 	do
 		err = try_create(job);
 	while (ckpt_tries_again(err, &tries));
+	cue_end(&job->cue);
 	return err;
 }
 
@@ -420,6 +429,9 @@ static enum csv_err checkpoint_job(struct csv_freq *r)
 	if (!job)
 		return CSV_NOMEM;
 	*job = (struct ckpt_job){ .r = r, .m = r->m, .io = io, .ndisks = io->ndisks };
+	job->needs_cue = io->op == CSV_CHECKPOINT_CREATE_ON_CUE;
+	if (job->needs_cue)
+		io->op = CSV_CHECKPOINT_CREATE;
 	for (unsigned i = 0; i < io->ndisks; i++) {
 		job->disks[i].job = job;
 		job->disks[i].names =

@@ -10,6 +10,7 @@
 #define CSV_VIEW_CHECKPOINT_H
 
 #include "csv/ioctl.h"
+#include "fs/request/cue.h"
 #include "fs/view/view_int.h"
 
 /* A file that the job writes besides the container.  It ends as a parent again, unless it leaves that role. */
@@ -46,6 +47,8 @@ struct ckpt_job {
 	struct csv_mount *m;
 	struct csv_ioctl_checkpoint *io;
 	struct csv_why why;
+	bool needs_cue; /* a create that has yet to wait for it */
+	struct cue cue;
 	enum csv_err (*step)(struct ckpt_disk *d);
 	unsigned ndisks;
 	struct ckpt_disk disks[];

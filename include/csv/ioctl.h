@@ -93,6 +93,7 @@ static_assert(sizeof(struct csv_ioctl_remount) == 4512, "same on both sides");
 #define CSV_CHECKPOINT_PROGRESS 3u /* of the DELETE that runs on the first disk */
 /* Needs no view: `inode` is the folder's.  The caller has both files open for writing. */
 #define CSV_CHECKPOINT_EXCHANGE 4u
+#define CSV_CHECKPOINT_CREATE_ON_CUE 5u /* for root: CREATE, with the instant on CSV_IOC_CUE */
 #define CSV_CHECKPOINT_DISKS_MAX 32u
 #define CSV_CHECKPOINT_FILE_MAX 239u
 
@@ -128,6 +129,12 @@ static_assert(sizeof(struct csv_ioctl_checkpoint) == 16040, "same on both sides"
  */
 #define CSV_CLONE_THIN 1u   /* a source may lose the guarantee of its reserved space; otherwise the error is NOSPC */
 #define CSV_CLONE_SETTLE 2u /* clones nothing: each source releases its retired extents, and owns what it alone has */
+/*
+ * For root: the instant is taken on CSV_IOC_CUE.  Other clones on the volume wait meanwhile, so after CSV_CLONE_CUE_S
+ * without the cue the error is TIMEOUT.  The targets are then still empty.
+ */
+#define CSV_CLONE_ON_CUE 4u
+#define CSV_CLONE_CUE_S 20u
 #define CSV_CLONE_FILES_MAX 512u
 
 struct csv_ioctl_clone {
@@ -165,5 +172,21 @@ struct csv_ioctl_extents {
 static_assert(sizeof(struct csv_ioctl_extents) == 16016, "same on both sides");
 
 #define CSV_IOC_EXTENTS _IOWR('C', 0x64, struct csv_ioctl_extents)
+
+/*
+ * On any directory of a mounted volume, for root, while another thread is in a request that takes its instant on cue.
+ * Release 0.3.0 answers ENOTTY, and has no such requests.
+ */
+#define CSV_CUE_AWAIT 0u /* waits briefly until the request has its locks, and needs only the cue */
+#define CSV_CUE_GIVE 1u  /* returns when the request has taken its instant, or has failed */
+
+struct csv_ioctl_cue {
+	uint64_t inode;             /* in: st_ino of a clone's first target, or of a checkpoint's first view */
+	uint32_t op;                /* in */
+	uint32_t found;             /* out: 1 if the request was waiting for the cue, else 0 */
+};
+static_assert(sizeof(struct csv_ioctl_cue) == 16, "same on both sides");
+
+#define CSV_IOC_CUE _IOWR('C', 0x66, struct csv_ioctl_cue)
 
 #endif
