@@ -4,11 +4,12 @@ import itertools
 import os
 import re
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from clonefiles import adm, comes_back, fill, free, put
-from test_checkpoints import KINDS, SIZE, Guest, Vm, count_of, is_one_instant, with_chains
+from test_checkpoints import KINDS, SIZE, Guest, Vm, _stop, count_of, is_one_instant, wait_for, with_chains  # noqa: F401
 from vhds import BUSY, MISSING, USAGE, _place, _shared_volume, qemu, run, vhd, view  # noqa: F401
 
 DAMAGED = 8
@@ -70,6 +71,19 @@ def test_a_revert_keeps_later_checkpoints_and_a_delete_merges_nothing(place):
     vm.do("delete", "c2")
     assert (vm.get(), vm.names()) == (2, names)
     comes_back(place, before)
+
+
+def test_a_tpm_that_changes_while_the_checkpoint_waits_for_its_turn(volume, stop):
+    vm, held = AnyVm(volume.mnt), stop.with_suffix(".held")
+    stop.write_text("CLONE.locking hold")
+    with ThreadPoolExecutor() as pool:
+        command = pool.submit(vm.do, "create", "one")
+        wait_for(held.exists)
+        (volume.mnt / "new").write_bytes(b"as swtpm stores it")
+        (volume.mnt / "new").rename(vm.tpm)
+        held.unlink()
+    command.result()
+    assert (volume.mnt / "web1.one.tpm").read_bytes() == b"as swtpm stores it"
 
 
 def test_a_tpm_that_had_never_run(place):

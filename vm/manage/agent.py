@@ -1,11 +1,21 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Freezes a guest's filesystems through the QEMU guest agent, until standard input ends.
+"""Freezes a guest's filesystems through the QEMU guest agent, for tools/csvadm/vm/checkpoint_freeze.c.
 
-It prints {"frozen": COUNT or null, "warning": TEXT or null} after the freeze, and again after the thaw. It outlives
-csvadm and ignores signals, so the guest is always thawed. If it is killed itself, a file tells the next run to thaw.
+Each step ends with one JSON object on standard output, which can also have a "warning":
+
+1. Look for the agent, and print "ready". If that is false, exit.
+2. At the first byte on standard input, freeze the guest.
+3. At the end of standard input, thaw it. Print "frozen_us", and in "frozen" the number of filesystems, or null unless
+   they were frozen all the time.
+
+This program outlives csvadm and ignores signals, so the guest is always thawed. If it is killed itself, a file tells
+the next run to thaw in step 1.
 """
 import contextlib
+import ctypes
+import functools
 import json
+import math
 import os
 import re
 import select
@@ -26,6 +36,7 @@ FREEZE_S = 60.0  # for the agent to freeze or thaw, and for which the guest stay
 MONITOR_S = 0.5
 ANSWER_BYTES = 1 << 16
 PORT = "org.qemu.guest_agent.0"
+NOT_FROZEN = "the guest agent has not frozen the filesystems, so they are as after a power failure"
 ERRORS = (OSError, ValueError, Failure)
 
 
@@ -77,15 +88,23 @@ class LaunchedAgent:
             raise ValueError(error.get("desc") if isinstance(error, dict) else "its answer is not understood")
         return answer["return"]
 
-    def freeze(self) -> int | None:
-        """None: somebody else has frozen the guest."""
-        if self.execute("status") == "frozen":
-            return None
-        count = self.execute("freeze")
+    def count(self, command: str) -> int:
+        count = self.execute(command)
         return count if isinstance(count, int) and 0 <= count < 1 << 31 else 0
 
-    def thaw(self) -> None:
-        """The agent works in order, so this also undoes a freeze that it has not answered yet."""
+    def prepare(self) -> None:
+        """The guest may have been paused while csvadm waited for its locks."""
+        self.synchronize(SYNC_S)
+
+    def freeze(self) -> int | None:
+        """None: somebody else has frozen the guest."""
+        return None if self.execute("status") == "frozen" else self.count("freeze")
+
+    def thaw(self) -> int:
+        return self.count("thaw")
+
+    def recover(self) -> None:
+        """Thaws in any state. The agent works in order, so this also undoes a freeze that it has not answered yet."""
         self.sock.sendall(b'\xff{"execute": "guest-fsfreeze-thaw"}\n')
         self.synchronize(FREEZE_S)
         if self.execute("status") == "frozen":
@@ -93,57 +112,116 @@ class LaunchedAgent:
 
 
 class DomainAgent:
+    """Calls libvirt's library, because the guest would stay frozen while a second virsh starts and connects."""
+
     def __init__(self, name: str) -> None:
         self.name = name
+        self.domain = ctypes.c_void_p()
+
+    @functools.cached_property
+    def libvirt(self) -> ctypes.CDLL:
+        library = ctypes.CDLL("libvirt.so.0")
+        library.virConnectOpen.restype = library.virDomainLookupByName.restype = ctypes.c_void_p
+        library.virGetLastErrorMessage.restype = ctypes.c_char_p
+        return library
+
+    def call(self, function: str, *arguments: object) -> int:
+        result: int | None = getattr(self.libvirt, function)(*arguments)
+        if result is None or result < 0:
+            raise ValueError(os.fsdecode(self.libvirt.virGetLastErrorMessage()))
+        return result
 
     def is_there(self) -> bool:
         connected = f"devices/channel/target[@name='{PORT}'][@state='connected']"
         return (domains.read(self.name).find(connected) is not None
                 and domains.virsh("domstate", "--domain", self.name).strip() == "running")
 
+    def prepare(self) -> None:
+        connection = ctypes.c_void_p(self.call("virConnectOpen", b"qemu:///system"))
+        self.domain = ctypes.c_void_p(self.call("virDomainLookupByName", connection, os.fsencode(self.name)))
+
     def freeze(self) -> int | None:
         try:
-            count = re.search(r"\d+", domains.virsh("domfsfreeze", "--domain", self.name))
-        except Failure as failure:
-            if re.search("has been disabled|in frozen state", str(failure)):
+            return self.call("virDomainFSFreeze", self.domain, None, 0, 0)
+        except ValueError as error:
+            if re.search("has been disabled|in frozen state", str(error)):
                 return None
             raise
-        return int(count[0]) if count else 0
 
-    def thaw(self) -> None:
-        domains.virsh("domfsthaw", "--domain", self.name)
+    def thaw(self) -> int:
+        return self.call("virDomainFSThaw", self.domain, None, 0, 0)
+
+    def recover(self) -> None:
+        """With a new connection, because libvirtd may have been restarted."""
+        self.prepare()
+        self.thaw()
 
 
-def report(frozen: int | None, warning: str | None = None) -> None:
+Agent = LaunchedAgent | DomainAgent
+
+
+def report(warning: str | None = None, **facts: int | None) -> None:
     with contextlib.suppress(OSError):  # csvadm may have been killed.
-        os.write(1, json.dumps({"frozen": frozen, "warning": warning and ascii(warning[:300])[1:-1]}).encode())
+        os.write(1, json.dumps({**facts, "warning": warning and ascii(warning[:300])[1:-1]}).encode())
+
+
+def is_ready(agent: Agent, owed: Path) -> bool:
+    """Step 1."""
+    ready, warning = False, None
+    try:
+        if agent.is_there():
+            if owed.exists():
+                agent.recover()
+                owed.unlink(missing_ok=True)
+            ready = True
+    except ERRORS as error:
+        warning = f"{NOT_FROZEN}: {error}"
+    report(warning, ready=ready)
+    return ready
+
+
+def thaw(agent: Agent, frozen: int | None) -> bool:
+    """Returns whether the guest was still frozen. `frozen` is None if the freeze has failed."""
+    if frozen is not None:
+        with contextlib.suppress(*ERRORS):
+            return agent.thaw() > 0 or not frozen
+    agent.recover()
+    return False
+
+
+def hold_frozen(agent: Agent, owed: Path) -> None:
+    """Steps 2 and 3."""
+    frozen, warning, since = None, None, None
+    try:
+        agent.prepare()
+        owed.parent.mkdir(parents=True, exist_ok=True)
+        owed.touch()
+        since = time.monotonic()
+        if (frozen := agent.freeze()) is None:
+            since = None
+            owed.unlink(missing_ok=True)
+    except ERRORS as error:
+        warning = f"{NOT_FROZEN}: {error}"
+    report(warning)
+    if since is None:
+        report()
+        return
+    in_time = frozen is None or select.select([0], [], [], FREEZE_S)[0]
+    warning = None if in_time else f"the guest was thawed after {FREEZE_S:.0f} s, perhaps before the checkpoint"
+    try:
+        if not thaw(agent, frozen) and frozen is not None:
+            warning = "the guest may have been thawed before the checkpoint, which is then as after a power failure"
+        owed.unlink(missing_ok=True)
+    except ERRORS as error:
+        warning = f"the guest's filesystems may still be frozen, and the next checkpoint will thaw them: {error}"
+    report(warning, frozen=None if warning else frozen, frozen_us=math.ceil((time.monotonic() - since) * 1e6))
 
 
 def main(manager: str, name: str, path: Path) -> None:
     for number in ENDING:
         signal.signal(number, signal.SIG_IGN)
     os.setsid()
-    agent: DomainAgent | LaunchedAgent = DomainAgent(name) if manager == "libvirt" else LaunchedAgent(path)
-    owed, frozen, warning = path.with_suffix(".frozen"), None, None
-    reached = False
-    try:
-        if reached := agent.is_there():
-            if owed.exists():
-                agent.thaw()
-            owed.parent.mkdir(parents=True, exist_ok=True)
-            owed.touch()
-            if (frozen := agent.freeze()) is None:
-                owed.unlink()
-    except ERRORS as error:
-        warning = f"the guest agent has not frozen the filesystems, so they are as after a power failure: {error}"
-    report(frozen, warning)
-    warning = None
-    if frozen is not None and not select.select([0], [], [], FREEZE_S)[0]:
-        frozen, warning = None, f"the guest was thawed after {FREEZE_S:.0f} s, perhaps before the checkpoint"
-    try:
-        if reached and owed.exists():
-            agent.thaw()
-            owed.unlink()
-    except ERRORS as error:
-        warning = f"the guest's filesystems may still be frozen, and the next checkpoint will thaw them: {error}"
-    report(frozen, warning)
+    agent: Agent = DomainAgent(name) if manager == "libvirt" else LaunchedAgent(path)
+    owed = path.with_suffix(".frozen")
+    if is_ready(agent, owed) and os.read(0, 1):
+        hold_frozen(agent, owed)

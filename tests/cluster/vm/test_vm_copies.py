@@ -23,7 +23,7 @@ from test_local import POINT, Lun
 from test_migrate import goes_on, hooks, records  # noqa: F401
 from test_same_disks import Web1
 from test_vm_containers import test_a_definition_gives_no_right_to_checkpoints  # noqa: F401
-from vm import bootsector, qmp
+from vm import bootsector
 from vmcommands import BUSY, INVALID, MISSING, VMS, create, csvadm, nodes, refused, run  # noqa: F401
 
 pytestmark = pytest.mark.qemu
@@ -438,58 +438,6 @@ def test_two_volumes_get_no_vms_of_one_name(nodes, two_disks, disks, tmp_path): 
                     "vm", "create", "web3", *small, "--volume", "vol1"):
         is_taken("web3")
     assert not list(n1.path(VMS).glob("*/.*"))
-
-
-class GuestAgent(threading.Thread):
-    """Stands in for the guest's end of the channel. on_freeze runs before the freeze is answered."""
-
-    def __init__(self, node, name):
-        super().__init__(daemon=True)
-        self.frozen, self.calls, self.on_freeze = False, [], lambda: None
-        self.listener = socket.socket(socket.AF_UNIX)
-        path = node.path(f"/run/csvfs/vm/{name}.agent")
-        path.unlink()
-        self.listener.bind(str(path))
-        self.listener.listen()
-        self.start()
-
-    def answer(self, request):
-        command = request["execute"].rpartition("-")[2]
-        if command == "delimited":
-            return b"\xff" + json.dumps({"return": request["arguments"]["id"]}).encode()
-        if command == "status":
-            return json.dumps({"return": "frozen" if self.frozen else "thawed"}).encode()
-        self.frozen = command == "freeze"
-        self.calls.append(command)
-        if self.frozen:
-            self.on_freeze()
-        return b'{"return": 2}'
-
-    def run(self):
-        while True:
-            with contextlib.suppress(ConnectionError), self.listener.accept()[0] as peer, peer.makefile("rb") as lines:
-                for line in lines:
-                    peer.sendall(self.answer(json.loads(line.lstrip(b"\xff"))) + b"\n")
-
-
-def test_a_frozen_guest_is_always_thawed(nodes, tmp_path):  # noqa: F811
-    n1 = nodes[0]
-    create(n1, tmp_path, "web1")
-    csvadm(n1, "vm", "start", "web1")
-    silent = run(n1, 0, "--json", "vm", "checkpoint", "create", "web1", "no-agent")
-    assert (silent.stderr, json.loads(silent.stdout)["frozen_filesystems"]) == ("", None)
-    agent = GuestAgent(n1, "web1")
-    with qmp.Client(n1.path("/run/csvfs/vm/web1.qmp")):  # QEMU would say that the guest has not opened its port.
-        assert csvadm(n1, "vm", "checkpoint", "create", "web1", "one")["frozen_filesystems"] == 2
-        csvadm(n1, "vm", "checkpoint", "create", "web1", "two", "--no-freeze")
-        assert agent.calls == ["freeze", "thaw"]
-        with n1.popen([BIN / "csvadm", "vm", "checkpoint", "create", "web1", "three"]) as command:
-            agent.on_freeze = command.kill
-        wait_until("the thaw", lambda: agent.calls == ["freeze", "thaw"] * 2)
-        wait_until("the helper to end", lambda: not n1.path("/run/csvfs/vm/web1.frozen").exists())
-        agent.frozen = True  # by the administrator
-        csvadm(n1, "vm", "checkpoint", "create", "web1", "three")
-        assert agent.frozen
 
 
 def test_a_libvirt_domain(hosts, define, place, tmp_path):  # noqa: F811

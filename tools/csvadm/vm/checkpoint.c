@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <sys/param.h>
 #include <sys/xattr.h>
 
 #include "lib/base/try.h"
@@ -252,9 +253,12 @@ static enum csv_err run(struct csv_ckpt_vm *vm, json_t *given)
 	c->result = json_object();
 	csv_out_str(c->result, "vm", vm->target.name);
 	if (action != CSV_CKPT_REVERT)
-		json_object_set_new(c->result, "held_ms", json_real((double)vm->held_us / 1000));
-	if (action == CSV_CKPT_CREATE)
+		json_object_set_new(c->result, "held_ms", json_real((double)MAX(vm->held_us, vm->frozen_us) / 1000));
+	if (action == CSV_CKPT_CREATE) {
 		json_object_set(c->result, "frozen_filesystems", vm->frozen ?: json_null());
+		json_object_set_new(c->result, "frozen_ms",
+				    vm->frozen_us ? json_real((double)vm->frozen_us / 1000) : json_null());
+	}
 	describe(vm, lists || action == CSV_CKPT_CREATE ? vm->name : NULL);
 	return CSV_OK;
 }

@@ -4,7 +4,7 @@
  *
  *	checkpoint.c          the command, and its list
  *	checkpoint_disks.c    finds a VM's disks, and keeps other commands away from them
- *	checkpoint_freeze.c   freezes the guest's filesystems
+ *	checkpoint_freeze.c   freezes the guest's filesystems around the instant
  *	checkpoint_clones.c   the actions for checkpoints that are clones
  *	checkpoint_parts.c    the files of those, and what is recorded on them
  *	checkpoint_chains.c   the actions for checkpoints that are parents of a VHD or VHDX, as on a volume without clones
@@ -64,6 +64,7 @@ struct csv_ckpt_vm {
 	uint64_t held_us;
 	json_t *backing_files; /* of csv_vm_find_users(); NULL until they are needed */
 	json_t *frozen; /* how many filesystems the guest has frozen, or NULL */
+	uint64_t frozen_us; /* from the request to freeze until the guest has answered the thaw; 0: no freeze */
 	struct csv_vm_target target;
 	struct csv_vm defined;  /* empty if the VM has no definition, or the user has named the disks */
 	json_t *others, *state; /* paths of what no chain covers: disks, and the state of UEFI and TPM */
@@ -103,9 +104,16 @@ enum csv_err csv_ckpt_change_clones(struct csv_ckpt_vm *vm, enum csv_ckpt_action
 
 /* ---- checkpoint_freeze.c ---- */
 
-/* Returns a descriptor for csv_ckpt_thaw(), or -1.  The guest is thawed even if this process is killed. */
-int csv_ckpt_freeze(struct csv_ckpt_vm *vm);
-void csv_ckpt_thaw(struct csv_ckpt_vm *vm, int freeze);
+/* The request to csvfs that takes a checkpoint's instant.  After TIMEOUT it can be sent again. */
+struct csv_ckpt_request {
+	enum csv_err (*send)(void *arg, bool on_cue);
+	void *arg;
+	const char *folder; /* on the volume */
+	int file;	    /* by which CSV_IOC_CUE knows the request */
+};
+
+/* Sends the request, and returns its result.  If the guest has an agent, it is frozen at the instant. */
+enum csv_err csv_ckpt_send_frozen(struct csv_ckpt_vm *vm, const struct csv_ckpt_request *request);
 
 /* ---- checkpoint_parts.c ---- */
 

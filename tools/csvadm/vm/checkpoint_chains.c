@@ -59,24 +59,32 @@ static void *show_progress(void *arg)
 	return NULL;
 }
 
+static enum csv_err send_create(void *arg, bool on_cue)
+{
+	struct command *cmd = arg;
+
+	cmd->io.op = on_cue ? CSV_CHECKPOINT_CREATE_ON_CUE : CSV_CHECKPOINT_CREATE;
+	return csv_ckpt_ask(cmd->vm, cmd->vm->disks->folder, &cmd->io);
+}
+
 static enum csv_err ask(struct command *cmd, uint32_t op)
 {
 	struct csv_ckpt_vm *vm = cmd->vm;
+	struct csv_ckpt_request create = { send_create, cmd, vm->disks->folder, vm->disks->view };
 	pthread_t meter;
 	struct stat st;
 	bool metered;
 	enum csv_err err;
-	int freeze = op == CSV_CHECKPOINT_CREATE ? csv_ckpt_freeze(vm) : -1;
 
 	cmd->io.op = op;
 	csv_flag_init(&cmd->finished);
 	metered = op == CSV_CHECKPOINT_DELETE && isatty(STDERR_FILENO) && !csv_thread_start(&meter, show_progress, cmd);
-	err = csv_ckpt_ask(vm, vm->disks->folder, &cmd->io);
+	err = op == CSV_CHECKPOINT_CREATE ? csv_ckpt_send_frozen(vm, &create)
+					  : csv_ckpt_ask(vm, vm->disks->folder, &cmd->io);
 	csv_flag_raise(&cmd->finished);
 	if (metered)
 		pthread_join(meter, NULL);
 	csv_flag_destroy(&cmd->finished);
-	csv_ckpt_thaw(vm, freeze);
 	/* csvadm top finds a disk's path by the inode number that the kernel has seen last. */
 	for (unsigned i = 0; op != CSV_CHECKPOINT_REVERT && i < vm->ndisks; i++)
 		(void)fstat(vm->disks[i].view, &st);

@@ -36,6 +36,7 @@
 #define OWN_XATTRS "user.csvfs."
 #define CLOSE_TRIES 100 /* csvfs learns of a close only after close(2) has returned */
 #define RETRY_MS 20
+#define TPM_TRIES 3
 
 /* What a command has open of a part. */
 struct work {
@@ -264,13 +265,59 @@ static enum csv_err publish(struct command *cmd, struct work *w, struct csv_ckpt
 	return CSV_OK;
 }
 
+static enum csv_err send_clones(void *cmd, bool on_cue)
+{
+	return clone_all(cmd, CSV_CLONE_THIN | (on_cue ? CSV_CLONE_ON_CUE : 0));
+}
+
+/* swtpm replaces its file at each change, so the open one may have become outdated while csvfs took its locks. */
+static bool has_outdated_tpm(struct command *cmd)
+{
+	struct stat opened, named;
+
+	each_work(w, cmd)
+		if (w->part->is_tpm && !fstatat(w->part->fd, CSV_CKPT_TPM_FILE, &named, AT_SYMLINK_NOFOLLOW) &&
+		    (fstat(w->live, &opened) || opened.st_ino != named.st_ino))
+			return true;
+	return false;
+}
+
+static enum csv_err clone_frozen(struct command *cmd)
+{
+	struct csv_ckpt_request request = { send_clones, cmd, cmd->vm->parts->folder, -1 };
+
+	csv_ckpt_each_part(p, cmd->vm) {
+		struct work *w;
+
+		if (p->left_out)
+			continue;
+		TRY(begin_work(cmd, p, &w));
+		TRY(open_clone(cmd, w));
+		if (request.file < 0 && w->live >= 0)
+			request.file = w->clone;
+	}
+	if (!cmd->count)
+		return csv_fail(cmd->why, CSV_INVAL, "add --thin", "all disks have been left out");
+	return csv_ckpt_send_frozen(cmd->vm, &request);
+}
+
+static enum csv_err clone_one_instant(struct command *cmd)
+{
+	for (unsigned tries = 0; tries < TPM_TRIES; tries++) {
+		end_work(cmd);
+		TRY(clone_frozen(cmd));
+		if (!has_outdated_tpm(cmd))
+			return CSV_OK;
+	}
+	csv_warning(cmd->vm->c, "the TPM keeps changing, so its state in the checkpoint may be older than the disks");
+	return CSV_OK;
+}
+
 static enum csv_err create(struct command *cmd)
 {
 	struct csv_ckpt_vm *vm = cmd->vm;
 	struct csv_ckpt ckpt = { .unfinished = true };
 	struct timespec now;
-	enum csv_err err;
-	int freeze;
 
 	csv_ckpt_each_part(p, vm) {
 		TRY(check_name(vm, p));
@@ -288,21 +335,10 @@ static enum csv_err create(struct command *cmd)
 				ckpt.time_ns = p->checkpoints[i].time_ns + 1;
 	snprintf(ckpt.name, sizeof(ckpt.name), "%s", vm->name);
 	csv_mind_signals();
-	csv_ckpt_each_part(p, vm) {
-		struct work *w;
-
-		if (p->left_out)
-			continue;
-		TRY(csv_ckpt_part_record(p, &ckpt, cmd->why));
-		TRY(begin_work(cmd, p, &w));
-		TRY(open_clone(cmd, w));
-	}
-	if (!cmd->count)
-		return csv_fail(cmd->why, CSV_INVAL, "add --thin", "all disks have been left out");
-	freeze = csv_ckpt_freeze(vm);
-	err = clone_all(cmd, CSV_CLONE_THIN);
-	csv_ckpt_thaw(vm, freeze);
-	TRY(err);
+	csv_ckpt_each_part(p, vm)
+		if (!p->left_out)
+			TRY(csv_ckpt_part_record(p, &ckpt, cmd->why));
+	TRY(clone_one_instant(cmd));
 	each_work(w, cmd)
 		TRY(publish(cmd, w, &ckpt));
 	ckpt.unfinished = false;
