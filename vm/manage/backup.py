@@ -247,4 +247,4 @@ def back_up(context: Context, vm: Machine, path: Path) -> Json:
     removed = retention.apply(context, folder)
     return {"vm": vm.name, "backup": str(writer.path),
             "checkpoint": checkpoint if keeps or context.request.get("checkpoint") else None,
-            "disks": list(writer.rows.values()), "left_out": gaps, "removed": removed}
+            "disks": list(writer.rows.values()), "left_out": gaps, "removed": removed, "frozen_ms": own.frozen_ms}

@@ -154,13 +154,13 @@ class Machine:
         """The state of each."""
         return {each["name"]: each["state"] for each in self.checkpoint("list")["checkpoints"]}
 
-    def create_checkpoint(self, name: str) -> None:
+    def create_checkpoint(self, name: str) -> Json:
         for disk in self.own_disks:
             shares = any(key.startswith(headers.XATTR_SNAPSHOT_RECORD) for key in os.listxattr(disk.entry.handle))
             if disk.part.reserved and not shares and not self.context.request.get("thin") and not self.makes_chains:
                 raise Failure("inval", f"the space of {disk.entry.path.name} is reserved, but while it shares blocks a"
                                        " full volume can pause the VM", "add --thin to accept that")
-        self.checkpoint("create", name, "--thin", *self.context.flags("partial", "no-freeze"))
+        return self.checkpoint("create", name, "--thin", *self.context.flags("partial", "no-freeze"))
 
     def hold_stopped(self) -> bool:
         """Keeps the VM from starting until this process ends. False: it runs."""

@@ -16,6 +16,7 @@ class OwnCheckpoints:
 
     def __init__(self, vm: Machine, owner: str = "") -> None:
         self.vm, self.folder, self.value = vm, vm.home, os.fsencode(f"{vm.name}/{owner}")
+        self.frozen_ms: float | None = None  # for how long create() has frozen the guest
 
     def recorded(self) -> list[str]:
         """Without an owner, those of all owners."""
@@ -29,7 +30,7 @@ class OwnCheckpoints:
     def create(self, stem: str) -> str:
         name = f"{stem}-{os.urandom(4).hex()}"
         os.setxattr(self.folder.handle, XATTR_MADE + name, self.value)
-        self.vm.create_checkpoint(name)
+        self.frozen_ms = self.vm.create_checkpoint(name)["frozen_ms"]
         return name
 
     def delete(self, keep: str | None = None) -> None:

@@ -108,7 +108,7 @@ def test_a_frozen_guest_is_always_thawed(nodes, tmp_path):  # noqa: F811
     silent = run(n1, 0, "--json", "vm", "checkpoint", "create", "web1", "no-agent")
     assert (silent.stderr, json.loads(silent.stdout)["frozen_filesystems"]) == ("", None)
     with GuestAgent(n1, "web1") as agent:
-        assert checkpoint(n1, "web1", "one")["frozen_filesystems"] == 2
+        assert csvadm(n1, "vm", "backup", "web1", tmp_path / "backup")["frozen_ms"] >= agent.frozen_ms
         assert checkpoint(n1, "web1", "two", "--no-freeze")["frozen_ms"] is None
         assert agent.calls == ["freeze", "thaw"]
         with n1.popen([BIN / "csvadm", "vm", "checkpoint", "create", "web1", "three"]) as command:
