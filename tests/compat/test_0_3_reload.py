@@ -3,7 +3,8 @@
 import pytest
 
 from agents import Agent
-from guest import NAME, QEMU, DirectGuest
+from guest import DEFINITION, NAME, QEMU, DirectGuest
+from guestagent import GuestAgent
 from harness.wait import wait_until
 from sharing import assert_excluded, take_lease_and_locks
 from test_0_2_reload import assert_metrics_kept, assert_shown, scrape, survive_crash
@@ -17,6 +18,7 @@ def test_reload_up_and_back_with_crashes(start_cluster, tmp_path):
     cluster = start_cluster(V0_3, V0_3)
     n1, n2 = cluster.nodes
     guest = DirectGuest(cluster, tmp_path)
+    n1.write(DEFINITION, n1.read(DEFINITION).replace("[vm]", "[vm]\nagent = yes"))
     guest.launch(n1)
     qemu = n1.named(QEMU)
     lun = cluster.target.backing_file(1)
@@ -28,6 +30,10 @@ def test_reload_up_and_back_with_crashes(start_cluster, tmp_path):
         for step, (node, version) in enumerate(((n1, NEW), (n2, NEW), (n1, V0_3), (n2, V0_3))):
             n1.adm("vm", "checkpoint", "create", NAME, f"step{step}")  # so that the guest writes to shared blocks
             node.install(version)
+            if node is n1:  # csvadm and the mount are now of different releases.
+                with GuestAgent(n1, NAME) as agent:
+                    assert n1.adm("vm", "checkpoint", "create", NAME, f"mixed{step}")["frozen_filesystems"] == 2
+                assert agent.calls == ["freeze", "thaw"]
             node.reload()
             assert_shown(node, version, version)
             wait_until("the spread copies of the superblock", lambda: count_copies(lun) == 8, 60)
