@@ -95,10 +95,13 @@ def numbers(folder: Directory) -> list[int]:
     return sorted(int(name) for name in folder.names() if re.fullmatch(NUMBER, name))
 
 
+def is_merging(folder: Directory, name: str) -> bool:
+    return os.path.lexists(folder.inside / name / MERGING)
+
+
 def names(folder: Directory, merging: bool = False) -> list[str]:
     """Of the backups that count, or of those that are being removed. The oldest comes first."""
-    return [name for name in map(name_of, numbers(folder))
-            if os.path.lexists(folder.inside / name / MERGING) == merging]
+    return [name for name in map(name_of, numbers(folder)) if is_merging(folder, name) == merging]
 
 
 def refuse_foreign(folder: Directory) -> None:

@@ -25,12 +25,11 @@ from .bases import Bases
 from .context import Context, Failure, Json, run
 from .machine import Held, Machine
 from .own_checkpoints import OwnCheckpoints
+from .serving import Image, serve
 from .sums import Range, Sums, joined
-from .transfer import Image
 
 CHAIN_MAX = 200  # images. qemu-img needs a descriptor for each, and reads through all of them.
 PATH_MAX = 4096  # QEMU joins the names of the backing files, and does not shorten the result.
-SNAPSHOTS_AT = 60  # their number, in a qcow2 header
 
 
 def stamp(vm: Machine, held: Held) -> list[int]:
@@ -62,7 +61,7 @@ class Writer:
     def add_file(self, name: str, data: bytes) -> None:
         self.draft.store(name, data, archive.MODE)
         if directory.read(self.draft.file(name), archive.FILE_BYTES) != data:
-            raise Failure("checksum", f"{name} does not read back as it was written", "check the destination's storage")
+            raise transfer.not_as_written(name)
         self.files[name] = zlib.crc32(data)
 
     def sound_chain(self, disk: str) -> list[Json]:
@@ -105,13 +104,12 @@ class Writer:
         self.files[name] = sums.crc()
         with open(self.draft.file(name).handle, "rb") as file:
             if Sums.read(file, sums.size).crc() != self.files[name]:
-                raise Failure("checksum", f"{name} does not read back as it was written",
-                              "check the destination's storage")
+                raise transfer.not_as_written(name)
 
     def add_disk(self, held: Held) -> None:
         name, path = held.part.name, self.draft.inside / f"{held.part.name}.qcow2"
         state = stamp(self.vm, held)  # before the copy, so that the next backup notices a change during it
-        with transfer.serve(held.image(), prefix=self.vm.prefix) as source:
+        with serve(held.image(), prefix=self.vm.prefix) as source:
             size = source.get_size()
             changed, sums = [(0, size)], Sums(size)
             chain: list[Json] = []
@@ -126,10 +124,9 @@ class Writer:
             run("qemu-img", "create", "-f", "qcow2", *backing, path, str(size))
             # Only whole clusters are written, so QEMU needs no earlier backup, whose header a user may have changed.
             image = Image(self.draft.file(path.name), "qcow2", direct=False)
-            with transfer.serve(image, writes=True) as target:
+            with serve(image, writes=True) as target:
                 written, read = transfer.copy(self.context, f"backing up {name}", source, target, changed, sums)
-        directory.sync(self.draft.file(path.name))
-        transfer.verify(self.context, name, image, written, sums)
+        layers.read_back(self.context, self.draft.file(path.name), written, sums)
         self.add_sums(name, sums)
         self.disks[name] = {"size": size, "format": held.part.format, "source": state,
                             "chain": [*chain, {"backup": self.path.name, "bytes": path.stat().st_size}]}
@@ -183,11 +180,6 @@ def tidy(own: OwnCheckpoints, folder: Directory, last: Backup | None) -> None:
     own.delete(keep=last.manifest["checkpoint"] if last else None)
 
 
-def has_snapshots(held: Held) -> bool:
-    with open(held.entry.handle, "rb") as file:
-        return any(os.pread(file.fileno(), 4, SNAPSHOTS_AT))
-
-
 def find_gaps(context: Context, vm: Machine) -> list[str]:
     """What the backup will not hold. For a disk, the administrator has to accept that."""
     disks = [(held.entry.path.name, "is shared, is a LUN or is not on a volume") for held in vm.of_kind("shared")]
@@ -197,10 +189,10 @@ def find_gaps(context: Context, vm: Machine) -> list[str]:
             raise Failure("inval", f"{disk} {why}", "add --partial to leave it out")
     gaps = [*(f"{disk}, which {why}" for disk, why in disks), *vm.other_gaps,
             *(f"the internal snapshots of {held.entry.path.name}" for held in vm.of_kind("disk")
-              if held.part.format == "qcow2" and has_snapshots(held)),
-            *(f"the CD {held.entry.path.name}" for held in vm.of_kind("cdrom"))]
-    context.warnings += [f"the backup does not hold {gap}" for gap in gaps if not gap.startswith("the CD ")]
-    return gaps
+              if held.part.format == "qcow2" and machine.has_snapshots(held.entry))]
+    context.warnings += [f"the backup does not hold {gap}" for gap in gaps]
+    return [*gaps, *(f"the CD {held.entry.path.name}" for held in vm.of_kind("cdrom")),
+            *(f"the CD in {device}" for device in vm.cd_drives)]
 
 
 def take_checkpoint(vm: Machine, own: OwnCheckpoints, number: int) -> str | None:

@@ -9,7 +9,7 @@ from launch.files import Entry
 from libvirt_hook import domain
 
 from .context import Context, Failure, Json, run
-from .transfer import Image
+from .serving import Image
 
 TPM_STATES = Path("/var/lib/libvirt/swtpm")
 BOOT_FILES = {"firmware": "os/loader", "kernel": "os/kernel", "initrd": "os/initrd", "dtb": "os/dtb"}

@@ -24,8 +24,8 @@ from launch.headers import XATTR_COPY
 from . import rewrite, transfer
 from .context import Context, Failure, Json, run
 from .machine import ACL, SMALL_BYTES, TPM_FILE, Held, Part
+from .serving import Image, serve
 from .sums import Sums
-from .transfer import Image
 
 LOCK, RECORD, DRAFT = ".unfinished", ".unfinished.json", ".definition"
 CREATING = ".creating"  # the lock of vm create: tools/csvadm/vm/claim.c
@@ -215,7 +215,7 @@ class Folder:
         if part.is_container:
             self.context.csvadm("vhd", "create", path, "--size", str(size), "--logical-sector-size",
                                 str(part.sector_size), "--type", "fixed" if part.reserved else "dynamic", quiet=True)
-            return Image(self.held.file(path.name + VIEW_SUFFIX), "raw")
+            return Image(self.held.file(path.name + VIEW_SUFFIX), "raw", is_new=True)
         if part.format == "qcow2":
             run("qemu-img", "create", "-f", "qcow2", "-o", f"preallocation={'falloc' if part.reserved else 'off'}",
                 path, str(size))
@@ -224,14 +224,14 @@ class Folder:
             file.truncate(size)
             if part.reserved:
                 os.posix_fallocate(file.fileno(), 0, size)
-        return Image(self.file_of(part), "raw")
+        return Image(self.file_of(part), "raw", is_new=True)
 
     def copy_disk(self, held: Held, prefix: list[str]) -> None:
         name = held.entry.path.name
-        with transfer.serve(held.image(), prefix=prefix) as source:
+        with serve(held.image(), prefix=prefix) as source:
             size = source.get_size()
             image, sums = self.make_disk(held.part, size), Sums(size)
-            with transfer.serve(image, writes=True) as target:
+            with serve(image, writes=True) as target:
                 written, _ = transfer.copy(self.context, f"copying {name}", source, target, [(0, size)], sums)
         transfer.verify(self.context, name, image, written, sums)
 

@@ -10,6 +10,7 @@ import os
 import re
 import resource
 import struct
+import threading
 from collections.abc import Iterator
 
 from launch import directory
@@ -17,10 +18,10 @@ from launch.directory import Directory
 from launch.errors import LaunchError
 from launch.files import Entry
 
-from . import archive, owners
+from . import archive, owners, serving, transfer
 from .archive import Backup
-from .context import Failure, Json
-from .sums import UNIT, ZEROS, Range, joined, ranges_of
+from .context import Context, Failure, Json
+from .sums import UNIT, Range, Sums, joined, ranges_of, units_of
 
 # The magic, the version, the backing file's offset and length, the cluster's bits, the size, the encryption, the
 # entries and offset of the first-level table, and the incompatible features.
@@ -63,10 +64,13 @@ class Layer:
         return {index: entry for index, entry in enumerate(entries, number * ENTRIES)
                 if entry & (OFFSET | READS_ZEROS | COMPRESSED)}
 
-    def unit(self, entry: int) -> bytes:
+    def read_into(self, data: memoryview, entry: int) -> None:
+        """Reads units that follow each other in the file, from that of `entry` on. `data` holds zeros."""
         if entry & COMPRESSED:
             raise archive.damaged(self.entry.path)
-        return ZEROS if entry & READS_ZEROS else self.read(entry & OFFSET, UNIT)
+        with archive.reading(self.entry.path):
+            if not entry & READS_ZEROS:
+                os.preadv(self.descriptor, [data], entry & OFFSET)
 
     def stored(self, zeros: bool = False) -> list[Range]:
         """The ranges for which it has data. zeros: also those in which it hides the backing file's data."""
@@ -83,8 +87,8 @@ class Layers:
 
     def __init__(self, layers: list[Layer], size: int, lenient: bool = False) -> None:
         self.layers, self.size, self.lenient = layers, size, lenient
-        self.number = -1
-        self.table: dict[int, tuple[Layer, int]] = {}
+        self.tables: dict[int, dict[int, tuple[Layer, int]]] = {}
+        self.lock = threading.Lock()
 
     @contextlib.contextmanager
     def reading(self) -> Iterator[None]:
@@ -94,20 +98,32 @@ class Layers:
             if not self.lenient or failure.code == "intr":
                 raise
 
-    def unit(self, index: int) -> bytes:
-        if self.number != index // ENTRIES:
-            self.number, self.table = index // ENTRIES, {}
-            for layer in reversed(self.layers):
-                with self.reading():
-                    self.table |= {unit: (layer, entry) for unit, entry in layer.table(self.number).items()}
-        with self.reading():
-            if found := self.table.get(index):
-                return found[0].unit(found[1])
-        return ZEROS
+    def table(self, number: int) -> dict[int, tuple[Layer, int]]:
+        """The layer and the entry of each unit. The readers go forward, so two tables are enough to keep."""
+        with self.lock:
+            if number not in self.tables:
+                table: dict[int, tuple[Layer, int]] = {}
+                for layer in reversed(self.layers):
+                    with self.reading():
+                        table |= {unit: (layer, entry) for unit, entry in layer.table(number).items()}
+                self.tables = dict([*list(self.tables.items())[-1:], (number, table)])
+            return self.tables[number]
 
-    def pread(self, length: int, offset: int) -> bytes:
+    def pread(self, length: int, offset: int) -> memoryview:
+        """A lenient reader takes one unit at a time, so that a bad sector costs only that."""
         assert offset % UNIT == 0 and offset + length <= self.size
-        return b"".join(map(self.unit, range(offset // UNIT, -(-(offset + length) // UNIT))))[:length]
+        data = serving.aligned(length)
+        found = [self.table(index // ENTRIES).get(index) for index in units_of([(offset, offset + length)])]
+        start = 0
+        for end, after in enumerate([*found[1:], None], 1):
+            first = found[start]
+            if first and not self.lenient and after == (first[0], first[1] + (end - start) * UNIT):
+                continue
+            if first:
+                with self.reading():
+                    first[0].read_into(data[start * UNIT:end * UNIT], first[1])
+            start = end
+        return data
 
     def stored(self) -> list[Range]:
         """The ranges for which any layer has data."""
@@ -116,6 +132,14 @@ class Layers:
     def links(self) -> list[Json]:
         """The chain as a manifest records it."""
         return [{"backup": layer.backup, "bytes": layer.entry.status.st_size} for layer in reversed(self.layers)]
+
+
+def read_back(context: Context, entry: Entry, ranges: list[Range], sums: Sums) -> None:
+    """Makes an image durable, and compares the ranges that have just been written there."""
+    directory.sync(entry)
+    serving.uncache(entry)
+    written = Layers([Layer(entry, "", sums.size)], sums.size)
+    transfer.read_back(context, entry.path.stem, written, ranges, sums)
 
 
 def open_layer(backup: Backup, name: str, disk: str) -> Layer:

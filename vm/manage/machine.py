@@ -19,11 +19,12 @@ from libvirt_hook import domain, domain_direct
 
 from . import domains
 from .context import Context, Failure, Json
-from .transfer import Image
+from .serving import Image
 
 ACL = "system.posix_acl_access"
 TPM_FILE = "tpm2-00.permall"
 DEFINITION_BYTES = 65536  # vm/resolve.c
+SNAPSHOTS_AT = 60  # their number, in a qcow2 header
 SMALL_BYTES = 1 << 28  # of NVRAM, firmware or a kernel
 
 
@@ -108,7 +109,8 @@ class Held:
 class Machine:
     """text: its definition or XML; rights: of the definition and of its folder; loaded: None for a libvirt domain.
 
-    out_of_reach: why a backup cannot copy a domain's disk, by its device; other_gaps: what else it does not hold.
+    out_of_reach: why a backup cannot copy a domain's disk, by its device; other_gaps: what else it does not hold;
+    cd_drives: a domain's devices that have a CD.
     """
     context: Context
     name: str
@@ -119,6 +121,7 @@ class Machine:
     loaded: Definition | None = None
     out_of_reach: dict[str, str] = field(default_factory=dict)
     other_gaps: list[str] = field(default_factory=list)
+    cd_drives: list[str] = field(default_factory=list)
     listed: dict[str, Json] = field(default_factory=dict)
 
     def of_kind(self, *kinds: str) -> list[Held]:
@@ -242,6 +245,11 @@ def hold(name: str, place: list[str], kind: str, entry: Entry, root: Path, **mor
     return Held(part, entry)
 
 
+def has_snapshots(qcow2: Entry) -> bool:
+    with open(qcow2.handle, "rb") as file:
+        return any(os.pread(file.fileno(), 4, SNAPSHOTS_AT))
+
+
 def container_format(path: Path) -> str:
     return "vhdx" if path.name.lower().endswith("vhdx") else "vhd"
 
@@ -305,7 +313,7 @@ def of_domain(context: Context, name: str, xml: ElementTree.Element) -> Machine:
         if source is None or not (given or source.attrib.keys() & {"pool", "protocol", "dir", "path", "type"}):
             continue  # an empty drive
         if disk.get("device") == "cdrom":
-            gaps.append(f"the CD in {device}")
+            vm.cd_drives.append(device)
         elif not given:
             vm.out_of_reach[device] = (f"lies in the pool {source.get('pool')}, which is not defined"
                                        if "pool" in source.attrib else f"is of the type {disk.get('type')}")

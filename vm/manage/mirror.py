@@ -14,7 +14,7 @@ from launch.watch import MOVE_JOB
 
 from .brake import Brake
 from .context import Context, Failure, Json
-from .transfer import Image
+from .serving import Image
 
 ANSWER_S = 150.0  # as for a start: QEMU waits while a volume is paused
 POLL_S = 0.02

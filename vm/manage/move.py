@@ -27,10 +27,9 @@ from .folder import Folder
 from .machine import DEFINITION_BYTES, Machine
 from .mirror import Mirrors
 from .own_checkpoints import OwnCheckpoints
-from .transfer import Image
+from .serving import Image
 
 MOVED = ".moved"
-QCOW2_SNAPSHOTS = 60  # where the header has their number
 
 
 def check(vm: Machine, volume: Path, runs: bool) -> list[str]:
@@ -41,10 +40,9 @@ def check(vm: Machine, volume: Path, runs: bool) -> list[str]:
     for held in vm.of_kind("shared"):
         raise Failure("inval", f"{held.entry.path.name} is a shared or pass-through disk, which cannot be moved")
     for layer in (layer for held in vm.held for layer in held.layers if layer.format == "qcow2"):
-        with open(layer.file.entry.handle, "rb") as file:
-            if any(os.pread(file.fileno(), 4, QCOW2_SNAPSHOTS)):
-                raise Failure("busy", f"{layer.file.path.name} has internal snapshots, which cannot move",
-                              "qemu-img snapshot lists and deletes them")
+        if machine.has_snapshots(layer.file.entry):
+            raise Failure("busy", f"{layer.file.path.name} has internal snapshots, which cannot move",
+                          "qemu-img snapshot lists and deletes them")
     if runs and vm.loaded.tpm:
         raise Failure("busy", f"{vm.name} has a TPM, whose state cannot move while it runs", "stop the VM first")
     names, own = list(vm.checkpoints()), OwnCheckpoints(vm).recorded()

@@ -16,6 +16,7 @@ from .archive import Backup
 from .context import Context, Failure, Json
 from .folder import Folder
 from .machine import TPM_FILE, Part
+from .serving import serve
 from .sums import Range
 
 
@@ -43,7 +44,7 @@ def read_disk(context: Context, backup: Backup, part: Part, new: Folder | None) 
     """Without a folder the disk is only checked. Returns the ranges that --salvage could not restore."""
     size, bad = backup.manifest["disks"][part.name]["size"], list[Range]()
     image = new.make_disk(part, size) if new else None
-    with transfer.serve(image, writes=True) if image else contextlib.nullcontext() as target:
+    with serve(image, writes=True) if image else contextlib.nullcontext() as target:
         if context.request.get("salvage"):
             sums, bad = damage.salvage_disk(context, backup, part.name, target)
         else:
@@ -188,7 +189,7 @@ def restore_disk(context: Context, backup: Backup, name: str) -> tuple[Json, lis
 def main(context: Context, given: str) -> Json:
     series, number = find_backup(Path(given).resolve(strict=True))
     with archive.reading_series(series):
-        if not series.has(number) or os.path.lexists(series.inside / number / archive.MERGING):
+        if not series.has(number) or archive.is_merging(series, number):
             raise Failure("noent", f"the retention has given the backup {number} up",
                           "see csvadm backup list, and leave its folder to the next backup")
         with damage.recording(context, series, number):

@@ -12,7 +12,6 @@ After an interruption, the next run finds the renamed manifest and repeats steps
 """
 import calendar
 import contextlib
-import fnmatch
 import os
 import shutil
 import time
@@ -27,7 +26,7 @@ from . import archive, damage, layers, owners, transfer
 from .archive import Backup
 from .context import Context, Failure, Json
 from .layers import Layer, Layers
-from .transfer import Image
+from .serving import Image, serve
 
 PERIODS: dict[str, Callable[[str, time.struct_time], str]] = {
     "keep-last": lambda name, _: name,
@@ -73,12 +72,9 @@ def merge_disk(context: Context, old: Directory, child: Backup, disk: str) -> No
     Layer(entry, old.path.name, upper.size)
     owner = entry.status.st_uid
     prefix = ["setpriv", f"--reuid={owner}", f"--regid={owners.NOGROUP}", "--clear-groups"] if owner else []
-    with transfer.serve(Image(entry, "qcow2", direct=False), writes=True, prefix=prefix) as target:
+    with serve(Image(entry, "qcow2", direct=False), writes=True, prefix=prefix) as target:
         own_data(context, child, upper, disk, target)
-    directory.sync(entry)
-    merged = Layers([Layer(entry, old.path.name, upper.size)], upper.size)
-    if transfer.check(context, f"verifying {disk}", merged, upper.stored(zeros=True), child.sums(disk)):
-        raise Failure("checksum", f"{entry.path} does not read back as it was written", "check its storage")
+    layers.read_back(context, entry, upper.stored(zeros=True), child.sums(disk))
     os.rename(name, name, src_dir_fd=folder.descriptor, dst_dir_fd=child.folder.descriptor)
     directory.sync(child.folder.entry)
     if folder is not old:
@@ -149,8 +145,8 @@ def apply(context: Context, series: Directory) -> list[str]:
             if getattr(error, "code", "") == "intr":
                 raise
             context.warnings.append(directory.with_real_names(f"the backup {name} is not removed yet: {error}"))
-            for draft in fnmatch.filter(series.names(), f"{name}.part"):
-                series.remove(draft)
-            if os.path.lexists(series.inside / name / archive.MERGING):
+            with contextlib.suppress(Failure, LaunchError):  # The next backup reports a foreign folder.
+                archive.remove_drafts(series)
+            if archive.is_merging(series, name):
                 break  # The older ones may be its backing files.
     return removed[::-1]

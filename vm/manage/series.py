@@ -17,7 +17,7 @@ from .roster import Roster
 
 def describe(context: Context, series: Directory, name: str) -> Json:
     row: Json = {"backup": name, "time": None, "kind": None, "size": None, "state": "damaged"}
-    if os.path.lexists(series.inside / name / archive.MERGING):
+    if archive.is_merging(series, name):
         return row | {"state": "merging"}
     try:
         backup = Backup(series, name)

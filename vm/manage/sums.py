@@ -16,9 +16,10 @@ POLYNOMIAL, ONE, ALL = 0xEDB88320, 1 << 31, 0xFFFFFFFF  # CRC-32, whose highest 
 Range = tuple[int, int]  # the first byte and the end
 
 
-def sum_of(unit: bytes) -> int:
-    """0 stands for a unit of zeros, and for no other."""
-    return 0 if unit == ZEROS[:len(unit)] else zlib.crc32(unit) or 1
+def sums_of(data: memoryview) -> list[int]:
+    """One for each unit. 0 stands for a unit of zeros, and for no other."""
+    units = (data[at:at + UNIT] for at in range(0, len(data), UNIT))
+    return [0 if ZEROS.startswith(unit) else zlib.crc32(unit) or 1 for unit in units]
 
 
 def joined(ranges: Iterable[Range], size: int) -> list[Range]:
