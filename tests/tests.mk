@@ -338,6 +338,11 @@ bench-clones: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory all
 	@tests/bench/clones $(GIB)
 
+# Backups and restores beside qemu-img, and the guest's freeze. ARGS go to tests/bench/backup.
+bench-backup: setup-bench
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@tests/bench/backup $(ARGS)
+
 bench-views: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/bench/views
@@ -409,6 +414,7 @@ help::
 	@echo "make bench-locks  what a lock costs, beside the messages below it"
 	@echo "make bench-growth time and memory at ten times the files, locks and images, and with 16 nodes"
 	@echo "make bench-volumes format, mount, umount and check of volumes of 1, 16 and 64 TiB, and with 10,000 images"
+	@echo "make bench-backup backups and restores beside qemu-img, and the guest's freeze"
 	@echo "make bench-clones clones, checkpoints and backups, beside XFS and a qcow2 overlay"
 	@echo "make bench-views  VHD and VHDX through their raw view, beside a raw image and QEMU's own drivers"
 	@echo "make bench-redirect the pauses when a storage cable is pulled and plugged in, and throughput through a relay"

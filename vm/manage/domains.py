@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Asks libvirt about a domain."""
+import json
 import os
 from dataclasses import dataclass
 from pathlib import Path
@@ -8,13 +9,17 @@ from xml.etree import ElementTree
 from launch.files import Entry
 from libvirt_hook import domain
 
-from .context import Context, Failure, Json, run
+from .context import Context, Json, run
 from .serving import Image
 
 TPM_STATES = Path("/var/lib/libvirt/swtpm")
 BOOT_FILES = {"firmware": "os/loader", "kernel": "os/kernel", "initrd": "os/initrd", "dtb": "os/dtb"}
 # The devices that come from the XML of the running domain, and those whose content lies outside its disks.
 LIVE_DEVICES, HOST_DEVICES = ("disk", "lease", "interface", "hostdev"), ("hostdev", "filesystem")
+
+
+class OutOfReach(Exception):
+    """Why a backup cannot copy a disk."""
 
 
 @dataclass
@@ -57,16 +62,25 @@ def device_of(disk: ElementTree.Element) -> str:
 
 
 def is_read_only(disk: ElementTree.Element) -> bool:
-    """The writes to a transient disk go to an overlay that ends with the domain."""
+    """A transient disk never changes. While the domain runs, its XML names an overlay, which checkpoints cover."""
     return disk.find("readonly") is not None or disk.find("transient") is not None
 
 
-def backing_of(disk: ElementTree.Element) -> Backing:
-    found, layer = [], disk.find("backingStore")
+def has_remote_backing(qcow2: Path) -> bool:
+    """Whether its header names a protocol. QEMU takes a colon before the first slash for that."""
+    info = json.loads(run("qemu-img", "info", "--force-share", "--output=json", "-f", "qcow2", qcow2))
+    return ":" in info.get("backing-filename", "").partition("/")[0]
+
+
+def backing_of(disk: ElementTree.Element, top: Path) -> Backing:
+    """QEMU reaches a backing file on the network only through the header of the file above it."""
+    found: list[tuple[Path, str]] = []
+    layer = disk.find("backingStore")
     while layer is not None and (source := layer.find("source")) is not None:
         if not (path := domain.source_path(source)):
-            raise Failure("inval", f"a backing file of the disk {device_of(disk)} is of the type {layer.get('type')}",
-                          "copy its data into the disk with virsh blockpull")
+            if has_remote_backing(found[-1][0] if found else top):
+                return Backing(found, False)
+            raise OutOfReach(f"has a backing file of the type {layer.get('type')} that its header does not name")
         found.append((Path(path), attribute(layer, "format", "type", "raw")))
         layer = layer.find("backingStore")
     return Backing(found, layer is not None)

@@ -289,7 +289,11 @@ def hold_domain_disk(context: Context, xml: ElementTree.Element, disk: ElementTr
     device, path = domains.device_of(disk), Path(os.path.realpath(given))
     stored = path.with_name(path.name.removesuffix(VIEW_SUFFIX))
     root, kind = files.csvfs_mount(stored), domains.attribute(disk, "driver", "type", "raw")
+    if domains.is_read_only(disk) and not root:
+        raise domains.OutOfReach("is not on a volume")
     if not stored.exists() or kind not in ("raw", "qcow2"):
+        if domains.is_read_only(disk):
+            raise domains.OutOfReach("is missing, or is neither raw nor qcow2")
         raise Failure("inval", f"the disk {device} of {xml.findtext('name')} is missing, or is neither raw nor qcow2")
     entry = Directory.at(stored.parent).find(stored.name)
     if root:
@@ -298,7 +302,7 @@ def hold_domain_disk(context: Context, xml: ElementTree.Element, disk: ElementTr
                    int(domains.attribute(disk, "blockio", "logical_block_size", "512")))
     held = hold(name, [device], "disk" if root and given not in domain.shareable_disks(xml) else "shared", entry,
                 root or Path("/"), format=container_format(stored) if stored != path else kind, sector_size=sector_size)
-    held.backing = domains.backing_of(disk) if kind == "qcow2" else None
+    held.backing = domains.backing_of(disk, path) if kind == "qcow2" else None
     held.read_only = domains.is_read_only(disk)
     return held
 
@@ -317,10 +321,11 @@ def of_domain(context: Context, name: str, xml: ElementTree.Element) -> Machine:
         elif not given:
             vm.out_of_reach[device] = (f"lies in the pool {source.get('pool')}, which is not defined"
                                        if "pool" in source.attrib else f"is of the type {disk.get('type')}")
-        elif domains.is_read_only(disk) and not files.csvfs_mount(Path(os.path.realpath(given))):
-            vm.out_of_reach[device] = "is not on a volume"
         else:
-            vm.held.append(hold_domain_disk(context, xml, disk, given, f"disk{len(vm.held)}"))
+            try:
+                vm.held.append(hold_domain_disk(context, xml, disk, given, f"disk{len(vm.held)}"))
+            except domains.OutOfReach as why:
+                vm.out_of_reach[device] = str(why)
     for part, given in domains.platform_files(xml).items():
         path = Path(os.path.realpath(given))
         root = files.csvfs_mount(path)

@@ -478,9 +478,10 @@ def test_a_restored_domain_is_the_one_that_ran(hosts, define, place, tmp_path): 
     """The header of a.qcow2 names another backing file than the XML."""
     host, dest = hosts[0], tmp_path / "backup"
     node = host.node
-    node.run(["sh", "-ec", f"cd {place}; for name in base decoy ro next now kernel; do yes $name | head -c 1M"
+    node.run(["sh", "-ec", f"cd {place}; for name in base decoy ro next now once kernel; do yes $name | head -c 1M"
                            " >$name.raw; done; qemu-img create -f qcow2 -F raw -b decoy.raw a.qcow2; chmod 666 *.*"])
     devices = (f"<disk type='file'><source file='{place}/ro.raw'/><target dev='vdb'/><readonly/></disk>"
+               f"<disk type='file'><source file='{place}/once.raw'/><target dev='vdt'/><transient/></disk>"
                "<graphics type='vnc' passwd='sesame'><listen type='none'/></graphics>")
     xml = ElementTree.parse(path := node.path(str(define(disk="a.qcow2", driver="qcow2", devices=devices))))
     xml.find("devices/disk").append(ElementTree.fromstring(
@@ -494,13 +495,13 @@ def test_a_restored_domain_is_the_one_that_ran(hosts, define, place, tmp_path): 
             host.virsh("attach-disk", "web1", f"{place}/{name}.raw", device, when, "--cache", "none")
         for kind in "full", "incremental":
             done = run(node, 0, "--json", "vm", "backup", "web1", dest)
-            assert [row["kind"] for row in json.loads(done.stdout)["disks"]] == [kind] * 3 and "vdc" in done.stderr
+            assert [row["kind"] for row in json.loads(done.stdout)["disks"]] == [kind] * 4 and "vdc" in done.stderr
         host.virsh("destroy", "web1")
         copy = csvadm(node, "vm", "restore", dest, "--name", "web2")["definition"]
         text = node.path(copy).read_text()
         assert "sesame" in text and place not in text
-        for disk, name in zip(ElementTree.fromstring(text).iterfind("devices/disk/source"), ("base", "ro", "now"),
-                              strict=True):
+        for disk, name in zip(ElementTree.fromstring(text).iterfind("devices/disk/source"),
+                              ("base", "ro", "once", "now"), strict=True):
             same(node, disk.get("file"), f"{place}/{name}.raw")
         host.virsh("define", copy)
         host.virsh("start", "web2")
@@ -510,11 +511,13 @@ def test_a_restored_domain_is_the_one_that_ran(hosts, define, place, tmp_path): 
             "<disk type='network'><source protocol='nbd' name='x'><host transport='unix' socket='/run/none'/></source>"
             "<target dev='vde'/></disk>"))
         ElementTree.SubElement(xml.find("os"), "kernel").text = f"{place}/kernel.raw"
+        xml.find("devices").append(ElementTree.fromstring(
+            f"<disk type='file'><source file='{place}/gone.raw'/><target dev='vdf'/><readonly/></disk>"))
         xml.write(path)
         host.virsh("undefine", "web1")
         host.virsh("define", path)
         assert "vde is of the type network" in refused(node, INVALID, "vm", "backup", "web1", dest)
-        csvadm(node, "vm", "backup", "web1", dest, "--partial")
+        assert "vdf, which is missing" in run(node, 0, "vm", "backup", "web1", dest, "--partial").stderr
         text = node.path(csvadm(node, "vm", "restore", dest, "--name", "web3")["definition"]).read_text()
         assert "nbd" not in text and place not in text
         node.run(["cmp", f"{place}/kernel.raw", ElementTree.fromstring(text).findtext("os/kernel")])
