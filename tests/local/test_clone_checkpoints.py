@@ -9,7 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from clonefiles import adm, comes_back, fill, free, put
-from test_checkpoints import KINDS, SIZE, Guest, Vm, _stop, count_of, is_one_instant, wait_for, with_chains  # noqa: F401
+from test_checkpoints import KINDS, SIZE, Guest, Vm, count_of, is_one_instant, wait_for, with_chains
+from test_checkpoints import _stop  # noqa: F401
 from vhds import BUSY, MISSING, USAGE, _place, _shared_volume, qemu, run, vhd, view  # noqa: F401
 
 DAMAGED = 8
