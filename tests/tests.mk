@@ -98,7 +98,8 @@ LONG_LOCAL  := $(addprefix tests/local/test_,$(addsuffix .py,freeze memory model
 cluster_tests = $(foreach name,$(1),$(or $(wildcard tests/cluster/*/test_$(name).py),$(error no test_$(name).py)))
 # SLOW=0 leaves these out of check-rest. With them, a busy machine would exceed the limit of .ci/run.
 SLOW_CLUSTER := $(call cluster_tests,vm_walk handoff_stops ha_moves libvirt_faults view_migration \
-	libvirt_saved libvirt_chains libvirt_hotplug libvirt_snapshots recipes vm_copies blocked_target)
+	libvirt_saved libvirt_chains libvirt_hotplug libvirt_snapshots recipes vm_copies blocked_target \
+	backup_year restore_elsewhere)
 left_out      = $(if $(filter 0,$(SLOW)),$(addprefix --ignore=,$(1)))
 # UNIT=0 is for those who also run check-rest, which repeats the unit tests under ASan. check then runs only those that
 # do less there. It still compiles the others, because a warning would stop the users of make check.
@@ -291,6 +292,11 @@ clumsy-admin: setup-check
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@STEPS=$(STEPS) SEED=$(or $(SEED),1) $(PYTEST) -s --basetemp=build/clumsy-admin $$(find tests/cluster -name test_clumsy_admin.py)
 
+NIGHTS ?= 365
+backup-year: setup-check
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@NIGHTS=$(NIGHTS) SEED=$(or $(SEED),1) $(PYTEST) -s --basetemp=build/backup-year tests/cluster/vm/test_backup_year.py
+
 # Who dies, and in the middle of what: every pair of the two, on five nodes of this host. Then a handoff, struck at each of its steps.
 matrix: setup-pytest
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
@@ -424,6 +430,7 @@ help::
 	@echo "make bench-leases the storage step of a migration, csvfs and sanlock side by side; lab-leases: on virtual machines"
 	@echo "make model        random operations on two mounts, each compared with a model: OPS=200000 SEED=n"
 	@echo "make vm-walk      random snapshots, block jobs and migrations of a running VM: STEPS=1000 SEED=n"
+	@echo "make backup-year  nightly backups with retention and accidents: NIGHTS=365 SEED=n"
 	@echo "make clumsy-admin random commands and mistakes on many VMs: STEPS=1000 SEED=n"
 	@echo "make sim          the simulator, SEEDS=N seeds"
 	@echo "make sim-table    the same, with tables of the states and events that it has met"
@@ -434,4 +441,4 @@ help::
 .PHONY: $(SUITES) $(addprefix build-,$(SUITES) product common tests) run-suites release-check lio-demo soak-short lab-soak lab-soak-short
 .PHONY: tests guest sim sim-table crash asan tsan cluster cluster-stop lab-demo lab-bench demo \
         demo-stop matrix lab-matrix model split bench bench-growth bench-locks bench-volumes bench-views bench-redirect bench-failover bench-handoff bench-leases lab-leases fuzz \
-        fuzzers reseed soak vm-walk clumsy-admin lab-install
+        fuzzers reseed soak vm-walk clumsy-admin backup-year lab-install

@@ -92,13 +92,16 @@ def correct_manifest(backup: Backup, gone: str) -> None:
         archive.write_json(backup.folder, archive.MANIFEST, backup.manifest)
 
 
-def drop(context: Context, series: Directory, name: str) -> None:
+def drop(context: Context, series: Directory, name: str, may_merge: bool) -> bool:
+    """Returns whether the backup is gone."""
     old = series.folder(name)
     archive.refuse_foreign(old)
     later = [Backup(series, each) for each in archive.names(series) if int(each) > int(name)]
     children = [(backup, disk, layer) for backup in later for disk, about in backup.manifest["disks"].items()
                 if any(link["backup"] == name for link in about["chain"])
                 and (layer := layers.open_layer(backup, backup.path.name, disk)).below == name]
+    if children and not may_merge:
+        return False
     if len({disk for _, disk, _ in children}) < len(children):
         raise Failure("inval", "several backups build on it")
     if not old.has(archive.MERGING):
@@ -113,6 +116,7 @@ def drop(context: Context, series: Directory, name: str) -> None:
         correct_manifest(backup, name)
     series.rename(name, f"{name}.part")
     series.remove(f"{name}.part")
+    return True
 
 
 def due(context: Context, series: Directory) -> list[str]:
@@ -134,14 +138,19 @@ def due(context: Context, series: Directory) -> list[str]:
 
 def apply(context: Context, series: Directory) -> list[str]:
     """The caller holds the lock of the series. Returns the backups that are gone. A failure only keeps one."""
-    removed = []
-    # The newest goes first, because the others may then need no merge.
-    for name in sorted([*archive.names(series, merging=True), *due(context, series)], key=int, reverse=True):
+    removed: list[str] = []
+    failed, names = [], due(context, series)
+    # 1. Finish interrupted merges, because nothing else shows what they build on.  2. Remove the ends of chains, which
+    # needs no merge.  3. Merge from the oldest on, so that each backup's data is written only once.
+    for name, may_merge in [*((name, True) for name in reversed(archive.names(series, merging=True))),
+                            *((name, False) for name in reversed(names)), *((name, True) for name in names)]:
+        if name in removed or name in failed:
+            continue
         try:
             with archive.keeping_readers_out(series):
-                drop(context, series, name)
-            removed.append(name)
+                removed += [name] * drop(context, series, name, may_merge)
         except (Failure, LaunchError, OSError) as error:
+            failed.append(name)
             if getattr(error, "code", "") == "intr":
                 raise
             context.warnings.append(directory.with_real_names(f"the backup {name} is not removed yet: {error}"))
@@ -149,4 +158,4 @@ def apply(context: Context, series: Directory) -> list[str]:
                 archive.remove_drafts(series)
             if archive.is_merging(series, name):
                 break  # The older ones may be its backing files.
-    return removed[::-1]
+    return sorted(removed, key=int)

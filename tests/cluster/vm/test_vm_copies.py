@@ -519,7 +519,7 @@ def test_a_restored_domain_is_the_one_that_ran(hosts, define, place, tmp_path): 
         assert "vde is of the type network" in refused(node, INVALID, "vm", "backup", "web1", dest)
         assert "vdf, which is missing" in run(node, 0, "vm", "backup", "web1", dest, "--partial").stderr
         text = node.path(csvadm(node, "vm", "restore", dest, "--name", "web3")["definition"]).read_text()
-        assert "nbd" not in text and place not in text
+        assert "nbd" not in text and re.findall(rf"{place}/([\w.]*)", text) == ["gone.raw"]  # which nobody writes
         node.run(["cmp", f"{place}/kernel.raw", ElementTree.fromstring(text).findtext("os/kernel")])
     finally:
         node.run(["rm", "-rf", VMS])

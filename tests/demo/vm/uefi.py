@@ -31,12 +31,12 @@ class Shell:
     The line is laid to files in `folder`: the firmware drops what a socket does not take at once.
     """
 
-    def __init__(self, monitor, folder, booting=False):
+    def __init__(self, monitor, folder, booting=False, chardev="serial0"):
         folder = Path(tempfile.mkdtemp(dir=folder))
         os.mkfifo(folder / "in")
         self.keys = open(folder / "in", "r+b", buffering=0)
         with qmp.Client(monitor) as client:
-            client.execute("chardev-change", id="serial0",
+            client.execute("chardev-change", id=chardev,
                            backend={"type": "file", "data": {end: str(folder / end) for end in ("in", "out")}})
         self.screen = open(folder / "out", encoding="latin-1")
         if booting:
