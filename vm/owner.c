@@ -77,14 +77,6 @@ bool csv_vm_has_named_folder(const struct csv_vm *vm)
 	return folder->parent && !strcmp(folder->name, name_of(vm)) && strcmp(folder->path, vm->origin.root) != 0;
 }
 
-static bool writes(const struct csv_vm *vm, const char *path)
-{
-	for (unsigned i = 0; i < vm->ndisks; i++)
-		if (vm->disks[i].top.stored && !strcmp(vm->disks[i].top.stored->path, path))
-			return true;
-	return (vm->nvram && !strcmp(vm->nvram->path, path)) || (vm->tpm && !strcmp(vm->tpm->path, path));
-}
-
 bool csv_vm_owns(const struct csv_vm *vm, const char *path, const json_t *record)
 {
 	const char *uuid = csv_vmdef_get(&vm->def, "vm", "uuid");
@@ -92,9 +84,9 @@ bool csv_vm_owns(const struct csv_vm *vm, const char *path, const json_t *record
 
 	if (json_object_get(record, "vm_uuid"))
 		return uuid && csv_json_is(record, "vm_uuid", uuid);
-	/* An administrator who takes a parent or a backing file out of the folder has made a template of it. */
+	/* An administrator takes a file out of the folder to keep it.  A later VM may get the same name and inode. */
 	if (csv_vm_owner_is(vm, record))
-		return inside || writes(vm, path);
+		return inside;
 	/* The file is another VM's, unless this one has only got a new name or a new folder. */
 	if (json_object_get(record, "vm") && !names_folder(vm, record) && !csv_json_is(record, "vm", name_of(vm)))
 		return false;

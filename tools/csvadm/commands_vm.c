@@ -130,8 +130,8 @@ const struct csv_command csv_vm_commands[] = {
 		.name = "vm delete",
 		.operands = "VM",
 		.summary = "Delete a stopped VM with its disks",
-		.details = "The command removes the definition. If that lies in a folder with the VM's name, it also removes "
-			   "the VM's disks, checkpoints, NVRAM and TPM state from that folder. It removes the disks that "
+		.details = "The command removes the definition, and the VM's own disks, checkpoints, NVRAM and TPM state "
+			   "from the VM's folder. It removes the disks that "
 			   "vm import has given the VM wherever they lie. It keeps shared disks, files that another VM or a "
 			   "libvirt domain uses, and all others. If it is interrupted, run it again.",
 		.options = CSV_OPTIONS({ "yes", 'y', NULL, "Do not ask for confirmation." }),

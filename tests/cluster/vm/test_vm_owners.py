@@ -97,7 +97,8 @@ def test_the_record_decides_whose_a_file_is(nodes, place):  # noqa: F811
     n1.run(["mkdir", f"{VMS}/db"])
     csvadm(n1, "vhd", "create", f"{VMS}/db/db.vhd", "--size", "8M", "--type", "dynamic")
     csvadm(n1, "vm", "create", "db", "--disk", f"{VMS}/db/db.vhd", *SMALL)
-    n1.run(["sh", "-ec", f"cd {VMS}; mv db/db.vhd web1; sed -i 's,= db.vhd,= ../web1/db.vhd,' db/db.ini; mv db old;"
+    n1.run(["sh", "-ec", f"cd {VMS}; mv db/db.vhd web1; sed -i 's,= db.vhd,= {HOME}/db.vhd,' db/db.ini;"
+                         f"mv db {place}/old;"
                          f"touch web1/notes; mv web1/away.vhd web1/gold.vhd {place};"
                          f"sed -i 's,= away,= {place}/away,; s,= gold,= child,' web1/web1.ini;"
                          "printf '[disk 9]\\npath = db.vhd\\n' >>web1/web1.ini"])
@@ -108,11 +109,27 @@ def test_the_record_decides_whose_a_file_is(nodes, place):  # noqa: F811
     assert os.listdir(n1.path(f"{VMS}/copy")) == ["notes"]
     assert "db.vhd stays, because it belongs to the VM db" in run(n1, 0, "vm", "delete", "web1", "--yes").stderr
     assert sorted(os.listdir(n1.path(HOME))) == ["db.vhd", "notes"]
-    assert [path.name for path in n1.path(place).glob("*.vhd")] == ["gold.vhd"]
+    assert sorted(path.name for path in n1.path(place).glob("*.vhd")) == ["away.vhd", "gold.vhd"]
     hypervisor.export(n1.path(HOME), hypervisor.machine("other", 1, ["D:\\db.vhd"]))
     assert "belongs to the VM db" in refused(n1, BUSY, "vm", "import", HOME, "--accel", "tcg")
-    assert csvadm(n1, "vm", "delete", f"{VMS}/old/db.ini", "--yes")["kept"] == []
-    assert not n1.path(f"{HOME}/db.vhd").exists()
+    assert csvadm(n1, "vm", "delete", f"{place}/old/db.ini", "--yes")["kept"] == [f"{HOME}/db.vhd"]
+
+
+def test_a_borrowed_disk_is_neither_reverted_nor_deleted(nodes):  # noqa: F811
+    n1, disk = nodes[0], f"{HOME}/a.raw"
+    n1.run(["sh", "-ec", f"mkdir -p {HOME} {VMS}/db; truncate -s 1M {disk} {VMS}/db/b.raw"])
+    for name, path in ("web1", disk), ("db", f"{VMS}/db/b.raw"):
+        csvadm(n1, "vm", "create", name, "--disk", path, *SMALL)
+    csvadm(n1, "vm", "checkpoint", "create", "web1", "one")
+    n1.run(["sh", "-ec", f"yes | head -c 1M | dd of={disk} conv=notrunc; cp {VMS}/db/db.ini {VMS}/db/before;"
+                         f"printf '[disk 9]\\npath = {disk}\\n' >>{VMS}/db/db.ini"])
+    for words in ["revert", "db", "one", "--partial"], ["delete", "db", "one"]:
+        assert "belongs to the VM web1" in refused(n1, BUSY, "vm", "checkpoint", *words)
+    n1.run(["sh", "-ec", f"cd {VMS}/db; qemu-img create -f qcow2 -F raw -b {disk} c.qcow2; mv before db.ini;"
+                         "printf '[disk 9]\\npath = c.qcow2\\nformat = qcow2\\n' >>db.ini; mv ../db ../renamed"])
+    assert "renamed/db.ini depends on" in refused(n1, BUSY, "vm", "checkpoint", "revert", "web1", "one")
+    assert disk in csvadm(n1, "vm", "delete", "web1", "--yes")["kept"]
+    assert n1.path(disk).read_bytes().startswith(b"y\n")
 
 
 def test_delete_needs_the_answer_of_each_member(nodes):  # noqa: F811

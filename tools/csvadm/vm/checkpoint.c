@@ -11,9 +11,11 @@
 #include <sys/xattr.h>
 
 #include "lib/base/try.h"
+#include "lib/text/json.h"
 #include "lib/vm/view_name.h"
 #include "csv/relation.h"
 #include "tools/csvadm/vm/users.h"
+#include "vm/owner.h"
 
 #define NS 1000000000ll
 
@@ -142,20 +144,28 @@ enum csv_err csv_ckpt_leave_out(struct csv_ckpt_vm *vm, const char *path, const 
 	return CSV_OK;
 }
 
-enum csv_err csv_ckpt_refuse_overlays(struct csv_ckpt_vm *vm, const char *folder, const char *file)
+/* BUSY if the file is a backing file of a VM's disk. */
+static enum csv_err refuse_backing(struct csv_ckpt_vm *vm, const char *path, const char *file)
 {
-	char path[PATH_MAX + CSV_CKPT_FILE_SIZE], overlay[PATH_MAX] = "";
 	struct csv_call quiet = *vm->c;
 	const char *user;
 
-	/* Without csvlockd there is no inventory, and the volume's records below remain. */
+	/* Without csvlockd there is no inventory, and only the volume's records remain. */
 	if (!vm->backing_files)
 		csv_vm_find_users(&quiet, CSV_VM_USES_BACKING, NULL, vm->backing_files = json_object());
-	snprintf(path, sizeof(path), "%.4095s/%.239s", folder, file);
 	user = json_string_value(json_object_get(vm->backing_files, path));
 	if (user)
 		return csv_fail(&vm->c->why, CSV_BUSY, "delete that VM, or copy its disk with qemu-img convert first",
-				"the qcow2 disk of the VM %s depends on %.80s", user, file);
+				"the qcow2 disk of the VM %.120s depends on %.80s", user, file);
+	return CSV_OK;
+}
+
+enum csv_err csv_ckpt_refuse_overlays(struct csv_ckpt_vm *vm, const char *folder, const char *file)
+{
+	char path[PATH_MAX + CSV_CKPT_FILE_SIZE], overlay[PATH_MAX] = "";
+
+	snprintf(path, sizeof(path), "%.4095s/%.239s", folder, file);
+	TRY(refuse_backing(vm, path, file));
 	if (getxattr(path, CSV_XATTR_OVERLAYS, NULL, 0) <= 0)
 		return CSV_OK;
 	getxattr(path, CSV_XATTR_OVERLAYS, overlay, sizeof(overlay) - 1);
@@ -208,12 +218,57 @@ static enum csv_err check_definition(struct csv_ckpt_vm *vm)
 	return CSV_OK;
 }
 
+/* Whether the file's record names another owner than the VM of the definition.  If so, *why says that. */
+static bool is_borrowed(const struct csv_ckpt_vm *vm, const char *path, struct csv_why *why)
+{
+	json_auto_t *record = vm->has_definition && vm->defined.definition ? csv_vm_owner_read(path) : NULL;
+
+	if (!json_object_get(record, "vm") || csv_vm_owner_is(&vm->defined, record) ||
+	    csv_vm_owns(&vm->defined, path, record))
+		return false;
+	csv_fail(why, CSV_BUSY, "correct the definition, or give the file to this VM with setfattr -x " CSV_XATTR_OWNER,
+		 "%.150s belongs to the VM %.63s", path, csv_json_text(record, "vm"));
+	return true;
+}
+
+/*
+ * A revert changes no file that belongs to another VM, or that another VM's disk builds on.  A delete leaves a
+ * checkpoint alone that is only on borrowed files, unless the VM has no others, because then it may have made it.
+ */
+static enum csv_err check_owners(struct csv_ckpt_vm *vm, enum csv_ckpt_action action)
+{
+	bool on_borrowed = false, on_own = false, has_own = false;
+	char path[PATH_MAX + CSV_CKPT_FILE_SIZE];
+	struct csv_why why;
+
+	csv_why_init(&why);
+	for (unsigned i = 0; action != CSV_CKPT_CREATE && i < vm->ndisks + vm->nparts; i++) {
+		struct csv_ckpt_part *p = i < vm->ndisks ? NULL : &vm->parts[i - vm->ndisks];
+		const char *file = p ? p->file : vm->disks[i].file;
+		bool covered = p ? csv_ckpt_part_named(p, vm->name) : csv_ckpt_named(&vm->disks[i], vm->name);
+		bool borrowed;
+
+		snprintf(path, sizeof(path), "%.4095s/%.239s", p ? p->folder : vm->disks[i].folder, file);
+		borrowed = is_borrowed(vm, path, covered ? &why : NULL);
+		on_borrowed |= covered && borrowed;
+		on_own |= covered && !borrowed;
+		has_own |= !borrowed;
+		if (covered && action == CSV_CKPT_REVERT)
+			TRY(refuse_backing(vm, path, file));
+	}
+	if (!on_borrowed || (action == CSV_CKPT_DELETE && (on_own || !has_own)))
+		return CSV_OK;
+	vm->c->why = why;
+	return CSV_BUSY;
+}
+
 /* A clone of a chain's top would keep that chain from being merged, so a VM goes on with the kind that it has. */
 static enum csv_err change(struct csv_ckpt_vm *vm, enum csv_ckpt_action action)
 {
 	bool has_chain = false;
 
 	TRY(check_definition(vm));
+	TRY(check_owners(vm, action));
 	for (unsigned i = 0; i < vm->ndisks; i++)
 		has_chain |= vm->disks[i].count > 0;
 	if (action == CSV_CKPT_REVERT && csv_ckpt_is_deleting(vm, vm->name))

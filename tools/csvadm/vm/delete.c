@@ -125,8 +125,7 @@ static bool is_foreign(const struct deletion *d, const char *path)
 	if (is_owned(d, path, record))
 		return is_needed(d, path, record);
 	if (json_object_get(record, "vm") && !json_object_get(record, "vm_uuid") && !csv_vm_owner_is(&d->vm, record))
-		csv_warning(d->c, "%s stays, because it belongs to the VM %s; remove it if no VM needs it", path,
-			    csv_json_text(record, "vm"));
+		csv_warning(d->c, "%s stays, because it belongs to the VM %s", path, csv_json_text(record, "vm"));
 	return true;
 }
 
