@@ -134,6 +134,15 @@ def test_retention_merges_backups_away(vm):
     assert not vm.dest.exists() and vm.checkpoints() == 0
 
 
+def test_retention_on_a_volume_removes_whole_chains(vm):
+    vm.dest = vm.mnt / "series"
+    vm.back_up()
+    assert "--full" in vm.back_up("--keep-last", "1")["warnings"]
+    assert [row["state"] for row in vm.listed()] == ["ready", "ready"]
+    assert vm.back_up("--keep-last", "1", "--full")["removed"] == ["0001", "0002"]
+    vm.holds("0003")
+
+
 @pytest.mark.parametrize("when, name", [("before", "disk0.qcow2"), ("after", "disk0.qcow2"), ("after", "0001.part")])
 def test_a_killed_merge_loses_nothing(vm, tmp_path, name, when):
     """The command is killed at a rename. With an injected error, that has not happened."""

@@ -21,6 +21,7 @@ from typing import Any
 from launch import directory
 from launch.directory import Directory
 from launch.errors import LaunchError
+from launch.files import csvfs_mount
 
 from . import archive, damage, layers, owners, transfer
 from .archive import Backup
@@ -102,6 +103,9 @@ def drop(context: Context, series: Directory, name: str, may_merge: bool) -> boo
                 and (layer := layers.open_layer(backup, backup.path.name, disk)).below == name]
     if children and not may_merge:
         return False
+    if children and csvfs_mount(series.path.resolve()):
+        raise Failure("inval", "the next one builds on it, and a csvfs volume lets nobody change a backing file; make a"
+                               " backup with --full now and then, or use other storage")
     if len({disk for _, disk, _ in children}) < len(children):
         raise Failure("inval", "several backups build on it")
     if not old.has(archive.MERGING):

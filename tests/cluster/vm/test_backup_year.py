@@ -15,7 +15,6 @@ import time
 import pytest
 
 from harness.instance import BIN, ROOT
-from test_handoff_volumes import SECOND, disks  # noqa: F401
 from test_migrate import hooks  # noqa: F401
 from vm import qmp
 from vmcommands import VMS, csvadm, echo_guest, nodes  # noqa: F401
@@ -23,10 +22,10 @@ from vmcommands import VMS, csvadm, echo_guest, nodes  # noqa: F401
 pytestmark = pytest.mark.qemu
 NIGHTS, SEED = int(os.environ.get("NIGHTS", "12")), int(os.environ.get("SEED", "1"))
 MIB, SECTOR = 1 << 20, 512
-HOME, DEST, FIRST_DAY = f"{VMS}/web1", f"{SECOND}/web1", datetime.date(2031, 12, 25)
+HOME, FIRST_DAY = f"{VMS}/web1", datetime.date(2031, 12, 25)
 FILES = {"a.raw": "raw", "b.qcow2": "qcow2", "c.vhdx": "raw"}
 KEPT = {"daily": (7, "%F"), "weekly": (4, "%G %V"), "monthly": (12, "%Y %m")}
-BACKUP = ["vm", "backup", "web1", DEST, *(f"--keep-{rule}={count}" for rule, (count, _) in KEPT.items())]
+KEEP = [f"--keep-{rule}={count}" for rule, (count, _) in KEPT.items()]
 EVENTS = {"migrate": 8, "checkpoint": 3, "grow": 2, "revert": 3, "kill": 10, "fill": 4, "stop_or_start": 3, "rest": 67}
 CHECK_NIGHTS, RESTORE_NIGHTS = 30, 122
 
@@ -38,7 +37,8 @@ def guest_file(path):
 class Year:
     """contents: of each disk now; saved: the day and the contents of each backup that exists."""
 
-    def __init__(self, all_nodes, folder):
+    def __init__(self, all_nodes, folder, storage):
+        self.dest = storage / "web1"
         self.rng, self.nodes, self.node, self.folder = random.Random(SEED), all_nodes, all_nodes[0], folder
         self.contents = [echo_guest(folder).read_bytes() + self.rng.randbytes(MIB), bytes(3 * MIB), bytes(3 * MIB)]
         self.saved, self.at_checkpoint, self.day, self.runs = {}, None, FIRST_DAY, False
@@ -103,7 +103,7 @@ class Year:
         """At noon of the simulated day."""
         noon = datetime.datetime.combine(self.day, datetime.time(12), datetime.timezone.utc).timestamp()
         return ["env", "TZ=UTC", f"LD_PRELOAD={self.clock}", f"CLOCK_AHEAD_S={int(noon - time.time())}",
-                BIN / "csvadm", "--json", *BACKUP]
+                BIN / "csvadm", "--json", "vm", "backup", "web1", self.dest, *KEEP]
 
     def kill(self):
         """After a random number of steps. Nobody runs the backup again that night."""
@@ -114,11 +114,11 @@ class Year:
                 if number == steps:
                     os.killpg(command.pid, signal.SIGKILL)
                     self.counts[f"killed while {line.split()[0]}"] += 1
-        self.node.run(["flock", f"{DEST}/.lock", "true"])
+        self.node.run(["flock", self.dest / ".lock", "true"])
 
     def fill(self):
         """The destination has room for a part of the backup at most."""
-        filler = self.node.path(f"{SECOND}/filler")
+        filler = self.dest.with_name("filler")
         with open(filler, "wb") as file:
             free = os.statvfs(filler)
             os.posix_fallocate(file.fileno(), 0, free.f_bavail * free.f_frsize - self.rng.randrange(1, 24) * 65536)
@@ -129,7 +129,7 @@ class Year:
 
     def note_backups(self):
         """An interrupted run may have made its backup, and may have removed only some of those that are due."""
-        rows = {row["backup"]: row for row in self.adm("backup", "list", DEST)["backups"] if row["state"] != "merging"}
+        rows = {row["backup"]: row for row in self.adm("backup", "list", self.dest)["backups"] if row["state"] != "merging"}
         assert all(row["state"] == "ready" for row in rows.values()), rows
         for name in rows.keys() - self.saved.keys():
             assert rows[name]["time"].startswith(self.day.isoformat())
@@ -150,10 +150,10 @@ class Year:
         for name in names:
             contents = self.saved[name][1]
             for disk, content in enumerate(contents):
-                assert self.read(f"{DEST}/{name}/disk{disk}.qcow2", "qcow2") == content, (name, disk)
+                assert self.read(self.dest / name / f"disk{disk}.qcow2", "qcow2") == content, (name, disk)
             self.counts["read by qemu-img"] += 1
             if restores:
-                self.adm("vm", "restore", f"{DEST}/{name}", "--name", "copy", "--volume", "vol1")
+                self.adm("vm", "restore", self.dest / name, "--name", "copy")
                 for disk, (file, kind) in enumerate(FILES.items()):
                     path = f"{VMS}/copy/copy-disk{disk}.{file.partition('.')[2]}"
                     assert self.read(guest_file(path), kind) == contents[disk], (name, disk)
@@ -175,13 +175,22 @@ class Year:
         result = json.loads(done.stdout)
         self.counts.update(f"{row['kind']} disk" for row in result["disks"])
         self.counts["removed"] += len(result["removed"])
-        assert self.note_backups() == self.saved.keys() == {path.name for path in self.node.path(DEST).glob("0*")}
+        assert self.note_backups() == self.saved.keys() == {path.name for path in self.dest.glob("0*")}
         self.check([max(self.saved)])
 
 
-def test_a_year_of_nightly_backups(nodes, hooks, disks, tmp_path):  # noqa: F811
+@pytest.fixture(scope="module", autouse=True)
+def storage(tmp_path_factory):
+    """It is mounted before the nodes exist, so that they all have it."""
+    folder = tmp_path_factory.mktemp("storage")
+    subprocess.run(["mount", "-n", "-t", "tmpfs", "-o", "size=512M,mode=755", "backups", folder], check=True)
+    yield folder
+    subprocess.run(["umount", "-n", folder], check=True)
+
+
+def test_a_year_of_nightly_backups(storage, nodes, hooks, tmp_path):  # noqa: F811
     print(f"seed {SEED}, {NIGHTS} nights")
-    year = Year(nodes, tmp_path)
+    year = Year(nodes, tmp_path, storage)
     events = ["rest", *EVENTS, *year.rng.choices(list(EVENTS), list(EVENTS.values()), k=NIGHTS)][:NIGHTS - 1]
     for number, event in enumerate([*events, "rest"], 1):
         print(f"night {number}: {event}", flush=True)
