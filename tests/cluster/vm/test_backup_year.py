@@ -129,7 +129,8 @@ class Year:
 
     def note_backups(self):
         """An interrupted run may have made its backup, and may have removed only some of those that are due."""
-        rows = {row["backup"]: row for row in self.adm("backup", "list", self.dest)["backups"] if row["state"] != "merging"}
+        listed = self.adm("backup", "list", self.dest)["backups"]
+        rows = {row["backup"]: row for row in listed if row["state"] != "merging"}
         assert all(row["state"] == "ready" for row in rows.values()), rows
         for name in rows.keys() - self.saved.keys():
             assert rows[name]["time"].startswith(self.day.isoformat())
