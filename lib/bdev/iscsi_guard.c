@@ -426,7 +426,7 @@ void csv_iscsi_confirm(struct iscsi_dev *d)
 	if (err == CSV_OK && key && needs_key)
 		err = csv_pr_count_key(&d->port, key, &keys, &generation);
 	confirmed = err == CSV_OK && keys && d->up;
-	if (!confirmed)
+	if (!confirmed && d->up) /* the loss of the session has been counted */
 		csv_bdev_generation_bump(&d->dev);
 	csv_iscsi_end_checked(&covered, confirmed);
 	if (!d->up)
