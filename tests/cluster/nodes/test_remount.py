@@ -6,7 +6,7 @@ import signal
 
 from agents import Agent, Recorder, errno_of
 from commands import adm, findings, volume
-from daemons import kill_pids, kill_program, pid_of
+from daemons import kill_pids, kill_program, pid_of, server_at
 from harness import csvfs
 from harness.instance import MOUNT_POINT
 from records import RECORDS, SIZE, SLOTS
@@ -24,6 +24,7 @@ def is_back(node, before):
 
 def wait_back(cluster, node, before):
     cluster.wait_until(f"the mount of {node.name} to come back", lambda: is_back(node, before), BACK_S)
+    server_at(node, MOUNT_POINT)  # The process that has started it is named csvfs too, and ends a moment later.
 
 
 def test_mount_comes_back(cluster, place):
