@@ -77,21 +77,35 @@ bool csv_vm_has_named_folder(const struct csv_vm *vm)
 	return folder->parent && !strcmp(folder->name, name_of(vm)) && strcmp(folder->path, vm->origin.root) != 0;
 }
 
-bool csv_vm_owns(const struct csv_vm *vm, const char *path, const json_t *record)
+bool csv_vm_owner_is_stranger(const struct csv_vm *vm, const json_t *record)
 {
 	const char *uuid = csv_vmdef_get(&vm->def, "vm", "uuid");
-	bool inside = csv_path_is_below(path, folder_of(vm)->path);
 
 	if (json_object_get(record, "vm_uuid"))
-		return uuid && csv_json_is(record, "vm_uuid", uuid);
+		return !uuid || !csv_json_is(record, "vm_uuid", uuid);
+	return json_object_get(record, "vm") && !names_folder(vm, record) && !csv_json_is(record, "vm", name_of(vm));
+}
+
+bool csv_vm_owns(const struct csv_vm *vm, const char *path, const json_t *record)
+{
+	bool inside = csv_path_is_below(path, folder_of(vm)->path);
+
+	if (csv_vm_owner_is_stranger(vm, record))
+		return false;
+	if (json_object_get(record, "vm_uuid"))
+		return true;
 	/* An administrator takes a file out of the folder to keep it.  A later VM may get the same name and inode. */
 	if (csv_vm_owner_is(vm, record))
 		return inside;
-	/* The file is another VM's, unless this one has only got a new name or a new folder. */
-	if (json_object_get(record, "vm") && !names_folder(vm, record) && !csv_json_is(record, "vm", name_of(vm)))
-		return false;
 	/* This is how a file gets its first owner: a new one, a copy, or one that release 0.3.0 has made. */
 	return inside && csv_vm_has_named_folder(vm);
+}
+
+const char *csv_vm_other_owner(const struct csv_vm *vm, const char *path, const json_t *record)
+{
+	if (csv_vm_owner_is(vm, record) || csv_vm_owns(vm, path, record))
+		return NULL;
+	return json_string_value(json_object_get(record, "vm"));
 }
 
 /* ---- changes ---- */

@@ -24,12 +24,16 @@ bool csv_vm_owner_add(const struct csv_vm_entry *file, json_t *keys);
 
 /* Whether the record names the VM and the folder of its definition. */
 bool csv_vm_owner_is(const struct csv_vm *vm, const json_t *record);
+/* Whether the record names another VM, and not just this one before it got a new name or a new folder. */
+bool csv_vm_owner_is_stranger(const struct csv_vm *vm, const json_t *record);
 /* Whether the folder of the definition has the VM's name. */
 bool csv_vm_has_named_folder(const struct csv_vm *vm);
 /* Whether a file of vm->r.files is of a kind that a VM can own. */
 bool csv_vm_may_own(const struct csv_vm *vm, const struct csv_vm_file *file);
 /* Whether the VM owns a file that it uses.  `record` is that file's, and may be NULL. */
 bool csv_vm_owns(const struct csv_vm *vm, const char *path, const json_t *record);
+/* The name of the VM from which this one has borrowed the file, or NULL.  It lies in `record`. */
+const char *csv_vm_other_owner(const struct csv_vm *vm, const char *path, const json_t *record);
 
 /*
  * Writes the record of each file that the VM owns, unless it is there.  A failure, as on a full or read-only volume,

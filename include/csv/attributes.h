@@ -33,6 +33,7 @@
 #define CSV_XATTR_SNAPSHOT_SIZE "user.csvfs.snapshot-size"
 #define CSV_XATTR_SNAPSHOT_RECORD "user.csvfs.snapshot."
 #define CSV_XATTR_CHECKPOINT "user.csvfs.checkpoint"
+#define CSV_XATTR_CHECKPOINT_VM "user.csvfs.checkpoint-vm"
 #define CSV_XATTR_DELETING "user.csvfs.deleting"
 #define CSV_XATTR_DROPPED "user.csvfs.dropped"
 #define CSV_XATTR_MADE "trusted.csvfs.made."

@@ -14,6 +14,9 @@ from test_checkpoints import _stop  # noqa: F401
 from vhds import BUSY, MISSING, USAGE, _place, _shared_volume, qemu, run, vhd, view  # noqa: F401
 
 DAMAGED = 8
+OWNER = "trusted.csvfs.owner"
+both_kinds = pytest.mark.parametrize("volume", [{}, {"options": ["--no-clones"]}], indirect=True,
+                                     ids=["clones", "chains"])
 PLATFORM = "[uefi]\ncode = code\nnvram = web1.nvram\n[tpm]\nstate = web1.tpm\n"
 
 
@@ -72,6 +75,78 @@ def test_a_revert_keeps_later_checkpoints_and_a_delete_merges_nothing(place):
     vm.do("delete", "c2")
     assert (vm.get(), vm.names()) == (2, names)
     comes_back(place, before)
+
+
+def give_disk(old, name, folder, *others):
+    """The VM db, with a checkpoint `one` of its other disks. It then gets a disk as docs/VMS.md says."""
+    folder.mkdir()
+    new = Vm(folder, *others)
+    rename(new, "db")
+    if others:
+        new.do("create", "one")
+    for file in old.folder.glob(f"{name[0]}.*"):
+        file.rename(folder / file.name)
+    os.removexattr(folder / name, OWNER)
+    new.definition.write_text(f"{new.definition.read_text()}[disk 9]\npath = {name}\n")
+    return new
+
+
+def rename(vm, name):
+    vm.definition.write_text(vm.definition.read_text().replace("name = web1", f"name = {name}"))
+
+
+def owner_with_checkpoint(place, *names):
+    (place / "web1").mkdir()
+    vm = Vm(place / "web1", *names)
+    vm.do("create", "one")
+    return vm
+
+
+@both_kinds
+def test_a_revert_uses_only_files_that_were_taken_together_for_the_vm(volume):
+    volume.mount()
+    old = owner_with_checkpoint(volume.mnt, "a.vhdx", "b.vhd")
+    db = give_disk(old, "a.vhdx", volume.mnt / "db", "b.vhd")
+    for words in [], ["--partial"], ["--disk", db.folder / "a.vhdx", "--disk", db.folder / "b.vhd"]:
+        db.refused(BUSY, "different checkpoints", "revert", "one", *words)
+    assert [each["name"] for each in db.do("list")["checkpoints"]] == ["one", "one"]
+    db.do("delete", "one", "--disk", db.folder / "a.vhdx")
+    run(*db.words("revert", "one", "--partial"))
+
+    alone = give_disk(old, "b.vhd", volume.mnt / "alone")
+    alone.refused(BUSY, "taken for the VM web1", "revert", "one")
+    os.removexattr(alone.folder / "b.one.vhd", OWNER)
+    alone.do("revert", "one")
+
+
+@both_kinds
+def test_a_copied_definition_deletes_only_the_checkpoints_that_it_has_made(volume):
+    volume.mount()
+    vm = owner_with_checkpoint(volume.mnt, "a.vhdx")
+    (volume.mnt / "copy").mkdir()
+    copy = Vm(volume.mnt / "copy", vm.disks[0])
+    rename(copy, "copy")
+    copy.do("create", "two")
+    copy.refused(BUSY, "belongs to the VM web1", "revert", "two")
+    copy.do("delete", "two")
+    copy.refused(BUSY, "belongs to the VM web1", "delete", "one")
+
+    mixed = Vm(copy.folder, "b.vhd")
+    rename(mixed, "copy")
+    for name in ("one", "two"):
+        mixed.do("create", name)
+    vm.do("create", "later")
+    mixed.definition.write_text(f"{mixed.definition.read_text()}[disk 9]\npath = {vm.disks[0]}\n")
+    mixed.refused(BUSY, "belongs to the VM web1", "delete", "one")
+    mixed.refused(BUSY, "belongs to the VM web1", "revert", "two", "--partial", "--drop-later")
+    assert list(vm.states()) == ["one", "later"]
+
+
+def test_a_list_records_no_owner(place):
+    vm = owner_with_checkpoint(place, "a.vhdx")
+    os.removexattr(vm.disks[0], OWNER)
+    vm.do("list", "one")
+    assert OWNER not in os.listxattr(vm.disks[0])
 
 
 def test_a_tpm_that_changes_while_the_checkpoint_waits_for_its_turn(volume, stop):

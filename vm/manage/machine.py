@@ -189,6 +189,9 @@ class Machine:
     def files_of(self, checkpoint: str) -> dict[str, str]:
         """The name of each of its files, by the path of the live one."""
         listed = self.list_checkpoint(checkpoint)
+        if len(listed["checkpoints"]) > 1:
+            raise Failure("inval", f"the disks have different checkpoints of the name {checkpoint}",
+                          "choose another checkpoint")
         if listed["checkpoints"][0]["state"] == "damaged":
             raise Failure("damaged", f"a file of the checkpoint {checkpoint} is incomplete or was written",
                           "choose another checkpoint")

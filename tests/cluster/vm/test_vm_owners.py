@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvadm vm delete, move and import take all that a VM owns, and nothing that another VM uses."""
+import json
 import os
 
 import pytest
@@ -9,7 +10,7 @@ from harness.instance import BIN
 from test_handoff_volumes import disks  # noqa: F401
 from test_libvirt import hosts  # noqa: F401
 from test_libvirt_whole import define  # noqa: F401
-from vmcommands import BUSY, VMS, csvadm, nodes, refused, run  # noqa: F401
+from vmcommands import BUSY, INVALID, VMS, csvadm, nodes, refused, run  # noqa: F401
 
 pytestmark = pytest.mark.qemu
 HOME = f"{VMS}/web1"
@@ -132,6 +133,59 @@ def test_a_borrowed_disk_is_neither_reverted_nor_deleted(nodes):  # noqa: F811
     assert n1.path(disk).read_bytes().startswith(b"y\n")
 
 
+def test_a_copied_definition_leaves_the_checkpoints_of_a_disk_without_an_owner(
+        nodes, disks, place, tmp_path):  # noqa: F811
+    """Only the checkpoint's own record tells whose it is. vm delete lists all that it leaves."""
+    n1, disk, cd = nodes[0], f"{place}/a.raw", f"{place}/setup.iso"
+    n1.run(["truncate", "-s", "1M", disk, cd, f"{place}/code.fd"])
+    csvadm(n1, "vm", "create", "web1", "--disk", disk, *SMALL)
+    csvadm(n1, "vm", "checkpoint", "create", "web1", "one")
+    n1.run(["sh", "-ec", f"cd {VMS}; mkdir copy; sed 's/^name = web1/name = copy/' web1/web1.ini >copy/copy.ini"])
+    for verb in ("delete", "revert"):
+        assert "taken for the VM web1" in refused(n1, BUSY, "vm", "checkpoint", verb, "copy", "one")
+    csvadm(n1, "vm", "backup", "copy", tmp_path / "backup", "--checkpoint", "one")
+    csvadm(n1, "vm", "clone", "copy", "third")
+    assert "checkpoint one" in refused(n1, BUSY, "vm", "move", "copy", "--volume", "vol2")
+    n1.run(["sh", "-ec", f"cd {VMS}/copy; touch nvram; printf '[cdrom 0]\\npath = {cd}\\n' >>copy.ini;"
+                         f"printf '[uefi]\\ncode = {place}/code.fd\\nnvram = nvram\\n' >>copy.ini"])
+    assert sorted(csvadm(n1, "vm", "delete", "copy", "--yes")["kept"]) == [
+        f"{place}/a.one.raw", disk, f"{place}/code.fd", cd]
+    # Once the VM has another name, no other can claim the checkpoint.
+    n1.run(["sh", "-ec", f"cd {VMS}; mv web1 new; mv new/web1.ini new/new.ini; sed -i 's/= web1$/= new/' new/new.ini"])
+    for verb in ("revert", "delete"):
+        csvadm(n1, "vm", "checkpoint", verb, "new", "one")
+
+
+def test_a_checkpoint_that_came_with_a_disk_is_not_mixed_into_a_copy(nodes, tmp_path):  # noqa: F811
+    n1 = nodes[0]
+    n1.run(["sh", "-ec", f"mkdir -p {HOME} {VMS}/db; truncate -s 1M {HOME}/a.raw {VMS}/db/b.raw"])
+    for name, path in ("web1", f"{HOME}/a.raw"), ("db", f"{VMS}/db/b.raw"):
+        csvadm(n1, "vm", "create", name, "--disk", path, *SMALL)
+        csvadm(n1, "vm", "checkpoint", "create", name, "one")
+    n1.run(["sh", "-ec", f"cd {VMS}; mv web1/a.* db; printf '[disk 9]\\npath = a.raw\\n' >>db/db.ini"])
+    for words in ["clone", "db", "third"], ["backup", "db", tmp_path / "backup"]:
+        assert "different checkpoints" in refused(n1, INVALID, "vm", *words, "--checkpoint", "one")
+    n1.run(["sed", "-i", "/^.disk 9/,$d", f"{VMS}/db/db.ini"])
+    done = run(n1, 0, "--json", "vm", "delete", "db", "--yes")
+    assert json.loads(done.stdout)["kept"] == [f"{VMS}/db/a.one.raw"] and "a.raw" in done.stderr
+
+
+def test_a_renamed_folder_is_reported_and_keeps_its_imported_disk(nodes, place):  # noqa: F811
+    n1, definition = nodes[0], f"{VMS}/renamed/web1.ini"
+    csvadm(n1, "vhd", "create", f"{place}/os.vhdx", "--size", "8M", "--type", "dynamic")
+    hypervisor.export(n1.path(place), hypervisor.machine("web1", 1, ["D:\\os.vhdx"]))
+    csvadm(n1, "vm", "import", place, "--accel", "tcg")
+    n1.run(["touch", f"{VMS}/notes.ini"])
+    assert run(n1, 0, "vm", "list").stderr == ""
+    n1.run(["mv", HOME, f"{VMS}/renamed"])
+    for words in [], ["--name", "web2"]:
+        assert f"is a disk of the VM {definition}" in refused(n1, BUSY, "vm", "import", place, "--accel", "tcg", *words)
+    listed = run(n1, 0, "--json", "vm", "list")
+    assert json.loads(listed.stdout)["vms"] == [] and definition in listed.stderr
+    findings = json.loads(n1.run([BIN / "csvadm", "--json", "doctor"], check=False).stdout)["findings"]
+    assert [each["status"] for each in findings if definition in each["message"]] == ["warning"]
+
+
 def test_delete_needs_the_answer_of_each_member(nodes):  # noqa: F811
     n1, _, n3 = nodes
     make_vm(n1, "own.vhd")
@@ -226,7 +280,8 @@ def test_an_imported_vm_owns_its_disks_but_not_their_template(nodes, disks, plac
     csvadm(n1, "vm", "backup", "web1", tmp_path / "backup")
 
     kept = csvadm(n2, "vm", command[0], "web1", *command[1:])["kept"]
-    assert kept == [f"{place}/template.vhdx", f"{place}/lent.vhdx"]
+    of_backup, = n1.path(place).glob("lent.backup-*")
+    assert kept == [f"{place}/template.vhdx", f"{place}/lent.vhdx", f"{place}/{of_backup.name}"]
     assert sorted(path.name for path in n1.path(place).glob("*vhdx") if "lent" not in path.name) == ["template.vhdx"]
     if command[0] == "move":
         csvadm(n1, "vm", "start", "web1")

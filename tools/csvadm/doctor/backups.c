@@ -4,18 +4,6 @@
 #include "tools/csvadm/doctor/doctor.h"
 #include "tools/csvadm/vm/helper.h"
 
-/* The checks read the volumes, so they would wait for one that is not online. */
-static bool can_read_volumes(const struct csv_doctor *d)
-{
-	const json_t *volumes = json_object_get(d->status, "volumes");
-
-	for (size_t i = 0; i < json_array_size(volumes); i++)
-		if (!csv_json_is(json_array_get(volumes, i), "state", "online"))
-			return false;
-	return json_array_size(volumes) && !d->status_error.err &&
-	       !json_array_size(json_object_get(d->status, "waiting_for"));
-}
-
 /* An error that the helper reports is no finding: a node that makes no backups may lack their packages. */
 void csv_doctor_backups(struct csv_doctor *d)
 {
@@ -24,8 +12,6 @@ void csv_doctor_backups(struct csv_doctor *d)
 	const json_t *finding;
 	size_t i;
 
-	if (!can_read_volumes(d))
-		return;
 	if (csv_vm_ask_helper(&quiet, CSV_WORDS("--manage", "doctor", "{}", ""), &answer) && !answer)
 		csv_finding(d, CSV_WARNING, "backup-checkpoint", "check that the storage of the backups responds",
 			    "cannot examine the checkpoints of backups: %s", quiet.why.text);

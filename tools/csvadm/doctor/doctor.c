@@ -14,6 +14,7 @@
 #include "tools/csvadm/output/text.h"
 #include "tools/csvadm/vm/guests.h"
 #include "tools/csvadm/vm/ha.h"
+#include "tools/csvadm/vm/inventory.h"
 
 void csv_finding(struct csv_doctor *d, enum csv_verdict verdict, const char *check, const char *fix, const char *fmt,
 		 ...)
@@ -96,6 +97,32 @@ static void examine_guests(struct csv_doctor *d)
 	csv_guests_free(&guests);
 }
 
+/* A check that reads the volumes would wait for one that is not online. */
+static bool can_read_volumes(const struct csv_doctor *d)
+{
+	const json_t *volumes = json_object_get(d->status, "volumes");
+
+	for (size_t i = 0; i < json_array_size(volumes); i++)
+		if (!csv_json_is(json_array_get(volumes, i), "state", "online"))
+			return false;
+	return json_array_size(volumes) && !d->status_error.err &&
+	       !json_array_size(json_object_get(d->status, "waiting_for"));
+}
+
+static void examine_folders(struct csv_doctor *d)
+{
+	struct csv_call quiet = *d->call;
+	json_auto_t *renamed = NULL;
+	struct csv_inventory inv;
+
+	csv_inventory_read_prompt_volumes(&quiet, &inv);
+	renamed = csv_inventory_find_renamed(&inv);
+	for (size_t i = 0; i < json_array_size(renamed); i++)
+		csv_finding(d, CSV_WARNING, "folder", CSV_RENAMED_HINT, CSV_RENAMED,
+			    csv_json_text(json_array_get(renamed, i), "definition"));
+	csv_inventory_free(&inv);
+}
+
 /* The checks themselves are in ha/doctor.py. */
 static void examine_ha(struct csv_doctor *d)
 {
@@ -139,7 +166,10 @@ static void examine(struct csv_doctor *d, char *const luns[], int count)
 		csv_doctor_lun(d, luns[i], false);
 	d->area = "vm";
 	examine_guests(d);
-	csv_doctor_backups(d);
+	if (can_read_volumes(d)) {
+		examine_folders(d);
+		csv_doctor_backups(d);
+	}
 	d->area = "libvirt";
 	csv_doctor_libvirt(d);
 	d->area = "ha";

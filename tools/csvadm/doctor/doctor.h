@@ -35,7 +35,7 @@ void csv_doctor_volumes(struct csv_doctor *d);
 void csv_doctor_lun(struct csv_doctor *d, const char *lun, bool volume);
 /* The kernel's settings for a LUN, if it is a disk. */
 void csv_doctor_paths(struct csv_doctor *d, const char *lun);
-/* The checkpoints that vm backup has left. */
+/* The checkpoints that vm backup has left. It reads the volumes. */
 void csv_doctor_backups(struct csv_doctor *d);
 void csv_doctor_libvirt(struct csv_doctor *d);
 

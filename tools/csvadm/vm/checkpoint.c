@@ -15,7 +15,6 @@
 #include "lib/vm/view_name.h"
 #include "csv/relation.h"
 #include "tools/csvadm/vm/users.h"
-#include "vm/owner.h"
 
 #define NS 1000000000ll
 
@@ -35,6 +34,11 @@ static int oldest_first(const void *a, const void *b)
 	if (x->ckpt->time_ns != y->ckpt->time_ns)
 		return x->ckpt->time_ns < y->ckpt->time_ns ? -1 : 1;
 	return (x->order > y->order) - (x->order < y->order);
+}
+
+bool csv_ckpt_is_same(const struct csv_ckpt *a, const struct csv_ckpt *b)
+{
+	return !strcmp(a->name, b->name) && a->time_ns == b->time_ns && (!*a->vm || !*b->vm || !strcmp(a->vm, b->vm));
 }
 
 bool csv_ckpt_is_deleting(struct csv_ckpt_vm *vm, const char *name)
@@ -110,7 +114,7 @@ static void describe(struct csv_ckpt_vm *vm, const char *only)
 	for (const struct listed *l = all; l < all + count; l++) {
 		bool deleting = csv_ckpt_is_deleting(vm, l->ckpt->name);
 
-		if (l == all || strcmp(l[-1].ckpt->name, l->ckpt->name) != 0) {
+		if (l == all || !csv_ckpt_is_same(l[-1].ckpt, l->ckpt)) {
 			json_array_append_new(checkpoints, row = json_object());
 			csv_out_str(row, "name", l->ckpt->name);
 			csv_out_time(row, "time", l->ckpt->time_ns / NS);
@@ -144,8 +148,7 @@ enum csv_err csv_ckpt_leave_out(struct csv_ckpt_vm *vm, const char *path, const 
 	return CSV_OK;
 }
 
-/* BUSY if the file is a backing file of a VM's disk. */
-static enum csv_err refuse_backing(struct csv_ckpt_vm *vm, const char *path, const char *file)
+enum csv_err csv_ckpt_refuse_backing(struct csv_ckpt_vm *vm, const char *path)
 {
 	struct csv_call quiet = *vm->c;
 	const char *user;
@@ -156,7 +159,7 @@ static enum csv_err refuse_backing(struct csv_ckpt_vm *vm, const char *path, con
 	user = json_string_value(json_object_get(vm->backing_files, path));
 	if (user)
 		return csv_fail(&vm->c->why, CSV_BUSY, "delete that VM, or copy its disk with qemu-img convert first",
-				"the qcow2 disk of the VM %.120s depends on %.80s", user, file);
+				"the qcow2 disk of the VM %.120s depends on %.80s", user, basename(path));
 	return CSV_OK;
 }
 
@@ -165,7 +168,7 @@ enum csv_err csv_ckpt_refuse_overlays(struct csv_ckpt_vm *vm, const char *folder
 	char path[PATH_MAX + CSV_CKPT_FILE_SIZE], overlay[PATH_MAX] = "";
 
 	snprintf(path, sizeof(path), "%.4095s/%.239s", folder, file);
-	TRY(refuse_backing(vm, path, file));
+	TRY(csv_ckpt_refuse_backing(vm, path));
 	if (getxattr(path, CSV_XATTR_OVERLAYS, NULL, 0) <= 0)
 		return CSV_OK;
 	getxattr(path, CSV_XATTR_OVERLAYS, overlay, sizeof(overlay) - 1);
@@ -218,57 +221,13 @@ static enum csv_err check_definition(struct csv_ckpt_vm *vm)
 	return CSV_OK;
 }
 
-/* Whether the file's record names another owner than the VM of the definition.  If so, *why says that. */
-static bool is_borrowed(const struct csv_ckpt_vm *vm, const char *path, struct csv_why *why)
-{
-	json_auto_t *record = vm->has_definition && vm->defined.definition ? csv_vm_owner_read(path) : NULL;
-
-	if (!json_object_get(record, "vm") || csv_vm_owner_is(&vm->defined, record) ||
-	    csv_vm_owns(&vm->defined, path, record))
-		return false;
-	csv_fail(why, CSV_BUSY, "correct the definition, or give the file to this VM with setfattr -x " CSV_XATTR_OWNER,
-		 "%.150s belongs to the VM %.63s", path, csv_json_text(record, "vm"));
-	return true;
-}
-
-/*
- * A revert changes no file that belongs to another VM, or that another VM's disk builds on.  A delete leaves a
- * checkpoint alone that is only on borrowed files, unless the VM has no others, because then it may have made it.
- */
-static enum csv_err check_owners(struct csv_ckpt_vm *vm, enum csv_ckpt_action action)
-{
-	bool on_borrowed = false, on_own = false, has_own = false;
-	char path[PATH_MAX + CSV_CKPT_FILE_SIZE];
-	struct csv_why why;
-
-	csv_why_init(&why);
-	for (unsigned i = 0; action != CSV_CKPT_CREATE && i < vm->ndisks + vm->nparts; i++) {
-		struct csv_ckpt_part *p = i < vm->ndisks ? NULL : &vm->parts[i - vm->ndisks];
-		const char *file = p ? p->file : vm->disks[i].file;
-		bool covered = p ? csv_ckpt_part_named(p, vm->name) : csv_ckpt_named(&vm->disks[i], vm->name);
-		bool borrowed;
-
-		snprintf(path, sizeof(path), "%.4095s/%.239s", p ? p->folder : vm->disks[i].folder, file);
-		borrowed = is_borrowed(vm, path, covered ? &why : NULL);
-		on_borrowed |= covered && borrowed;
-		on_own |= covered && !borrowed;
-		has_own |= !borrowed;
-		if (covered && action == CSV_CKPT_REVERT)
-			TRY(refuse_backing(vm, path, file));
-	}
-	if (!on_borrowed || (action == CSV_CKPT_DELETE && (on_own || !has_own)))
-		return CSV_OK;
-	vm->c->why = why;
-	return CSV_BUSY;
-}
-
 /* A clone of a chain's top would keep that chain from being merged, so a VM goes on with the kind that it has. */
 static enum csv_err change(struct csv_ckpt_vm *vm, enum csv_ckpt_action action)
 {
 	bool has_chain = false;
 
 	TRY(check_definition(vm));
-	TRY(check_owners(vm, action));
+	TRY(csv_ckpt_check_owners(vm, action));
 	for (unsigned i = 0; i < vm->ndisks; i++)
 		has_chain |= vm->disks[i].count > 0;
 	if (action == CSV_CKPT_REVERT && csv_ckpt_is_deleting(vm, vm->name))
@@ -293,6 +252,7 @@ static enum csv_err run(struct csv_ckpt_vm *vm, json_t *given)
 								: CSV_CKPT_REVERT;
 
 	vm->name = c->argv[3];
+	vm->only_lists = lists;
 	if (action == CSV_CKPT_REVERT && !lists && strcmp(verb, "revert") != 0)
 		return csv_usage(c, "'%.80s' is not create, list, delete or revert", verb);
 	if (!lists && !vm->name)

@@ -4,10 +4,11 @@
  *
  *	checkpoint.c          the command, and its list
  *	checkpoint_disks.c    finds a VM's disks, and keeps other commands away from them
+ *	checkpoint_owners.c   keeps a revert and a delete away from the files and checkpoints of other VMs
  *	checkpoint_freeze.c   freezes the guest's filesystems around the instant
  *	checkpoint_clones.c   the actions for checkpoints that are clones
  *	checkpoint_parts.c    the files of those, and what is recorded on them
- *	checkpoint_chains.c   the actions for checkpoints that are parents of a VHD or VHDX, as on a volume without clones
+ *	checkpoint_chains.c   the actions for those that are parents of a VHD or VHDX, on a volume without clones
  *	checkpoint_files.c    the files of those, and what is recorded on them
  */
 #ifndef CSV_TOOLS_VM_CHECKPOINT_H
@@ -26,7 +27,8 @@
 struct csv_ckpt {
 	char name[CSV_CKPT_NAME_MAX + 1];
 	char file[CSV_CKPT_FILE_SIZE]; /* in the disk's folder */
-	int64_t time_ns;	       /* Unix time */
+	char vm[NAME_MAX + 1];	       /* for which it was taken; empty if that is not recorded */
+	int64_t time_ns;	       /* Unix time.  One create records the same number on all its files */
 	uint64_t allocated;	       /* bytes */
 	bool deleting;
 	bool damaged;	 /* a clone: its file was written, or lacks the size that it was made with */
@@ -58,6 +60,7 @@ struct csv_ckpt_part {
 struct csv_ckpt_vm {
 	struct csv_call *c;
 	const char *name; /* of the checkpoint; may be NULL for a list */
+	bool only_lists;
 	bool partial, drop_later, thin, no_freeze;
 	bool needs_partial; /* the command would have failed without --partial */
 	bool has_definition; /* its disks have been read from one */
@@ -89,12 +92,21 @@ enum csv_err csv_ckpt_leave_out(struct csv_ckpt_vm *vm, const char *path, const 
 enum csv_err csv_ckpt_check_exists(struct csv_ckpt_vm *vm);
 /* Whether a checkpoint of this name exists, and is a clone. */
 bool csv_ckpt_is_clone(struct csv_ckpt_vm *vm, const char *name);
+/* Whether one create has made both.  A disk that comes from another VM can bring a checkpoint of the same name. */
+bool csv_ckpt_is_same(const struct csv_ckpt *a, const struct csv_ckpt *b);
 /* Whether the checkpoint of this name is being deleted on any disk. */
 bool csv_ckpt_is_deleting(struct csv_ckpt_vm *vm, const char *name);
+/* BUSY if the file at `path` is a backing file of a VM's disk. */
+enum csv_err csv_ckpt_refuse_backing(struct csv_ckpt_vm *vm, const char *path);
 /* BUSY if this file of a checkpoint lies below a qcow2 image. */
 enum csv_err csv_ckpt_refuse_overlays(struct csv_ckpt_vm *vm, const char *folder, const char *file);
 /* Does CSV_IOC_CHECKPOINT on a folder of the volume. */
 enum csv_err csv_ckpt_ask(struct csv_ckpt_vm *vm, const char *folder, struct csv_ioctl_checkpoint *io);
+
+/* ---- checkpoint_owners.c ---- */
+
+/* BUSY if the action on vm->name would use or change what is another VM's.  It needs vm->defined. */
+enum csv_err csv_ckpt_check_owners(struct csv_ckpt_vm *vm, enum csv_ckpt_action action);
 
 /* ---- checkpoint_chains.c, checkpoint_clones.c ---- */
 

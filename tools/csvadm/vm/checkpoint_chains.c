@@ -120,6 +120,7 @@ static enum csv_err create(struct command *cmd)
 	clock_gettime(CLOCK_REALTIME, &now);
 	ckpt.time_ns = now.tv_sec * NS + now.tv_nsec;
 	snprintf(ckpt.name, sizeof(ckpt.name), "%s", cmd->vm->name);
+	snprintf(ckpt.vm, sizeof(ckpt.vm), "%s", vm->target.name);
 	for (struct csv_ckpt_disk *d = vm->disks; !err && d < vm->disks + vm->ndisks; d++) {
 		char path[PATH_MAX];
 		struct stat st;

@@ -209,7 +209,7 @@ static enum csv_err list_disks(struct csv_ckpt_vm *vm, json_t *containers)
 			       "%s runs on %s, and only that node knows its disks", target->name, target->node);
 	if (!err && target->here)
 		err = add_open_disks(vm, containers);
-	if (!err && vm->name)
+	if (!err && !vm->only_lists)
 		csv_vm_record_owner(&vm->defined);
 	return err ? err : csv_vm_check_rights(&vm->defined, &vm->c->why);
 }

@@ -75,6 +75,7 @@ static bool read_record(const struct csv_ckpt_disk *d, const char *child, struct
 	*ckpt = (struct csv_ckpt){ 0 };
 	if (!read_text(d, child, CSV_XATTR_CHECKPOINT, text, sizeof(text)))
 		return false;
+	read_text(d, child, CSV_XATTR_CHECKPOINT_VM, ckpt->vm, sizeof(ckpt->vm));
 	ckpt->time_ns = strtoll(text, &name, 10);
 	errno = ENODATA;
 	return sscanf(name, "/%63[^/]/%239[^/]%n", ckpt->name, ckpt->file, &end) == 2 && !name[end] &&
@@ -262,9 +263,12 @@ static enum csv_err open_draft(const struct csv_ckpt_disk *d, const char *file, 
 	int length = snprintf(record, sizeof(record), "%" PRId64 "/%s/%s", parent->time_ns, parent->name, parent->file);
 	enum csv_err err = csv_draft_open(draft, csv_ckpt_path(d, file, path), why);
 
-	if (!err && fsetxattr(csv_vhd_file_fd(draft->file), CSV_XATTR_CHECKPOINT, record, (size_t)length, 0))
+	if (err)
+		return err;
+	if (fsetxattr(csv_vhd_file_fd(draft->file), CSV_XATTR_CHECKPOINT, record, (size_t)length, 0) ||
+	    fsetxattr(csv_vhd_file_fd(draft->file), CSV_XATTR_CHECKPOINT_VM, parent->vm, strlen(parent->vm), 0))
 		return csv_ckpt_fail(why, "record the checkpoint on", file);
-	return err;
+	return CSV_OK;
 }
 
 static enum csv_err publish(const struct csv_ckpt_disk *d, struct csv_draft *draft, bool reverts, enum csv_err err,

@@ -93,6 +93,15 @@ static void measure(const struct csv_ckpt_part *p, struct csv_ckpt *ckpt, const 
 		ckpt->damaged = !st->st_size && !p->is_tpm && !fstat(p->fd, &live) && live.st_size;
 }
 
+/* The mark is TIME/NAME/VM. */
+static void read_vm(struct csv_ckpt *ckpt, const char *path)
+{
+	char mark[400] = "";
+
+	if (getxattr(path, CSV_XATTR_SNAPSHOT, mark, sizeof(mark) - 1) > 0)
+		sscanf(mark, "%*[^/]/%*[^/]/%255[^\n]", ckpt->vm);
+}
+
 /* A finished checkpoint whose file has been moved away is listed again when the file is back. */
 static enum csv_err read_record(struct csv_ckpt_part *p, const char *key, struct csv_why *why)
 {
@@ -115,6 +124,7 @@ static enum csv_err read_record(struct csv_ckpt_part *p, const char *key, struct
 		return csv_ckpt_fail(why, "read", ckpt->file);
 	if (fd >= 0) {
 		measure(p, ckpt, handle, &st);
+		read_vm(ckpt, handle);
 		close(fd);
 	}
 	p->count += fd >= 0 || *value != READY;
@@ -135,6 +145,7 @@ static void read_mark(struct csv_ckpt_part *p, const char *file)
 		return;
 	ckpt->time_ns = strtoll(mark, &name, 10);
 	measure(p, ckpt, path, &st);
+	read_vm(ckpt, path);
 	p->count += sscanf(name, "/%63[^/]", ckpt->name) == 1 && csv_name_ok(ckpt->name, CSV_CKPT_NAME_MAX) &&
 		    csv_ckpt_file_name(p->file, ckpt->name, ckpt->file) && !strcmp(ckpt->file, file) &&
 		    !csv_ckpt_part_named(p, ckpt->name);

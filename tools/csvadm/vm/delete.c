@@ -121,12 +121,21 @@ static bool lies_below_foreign_overlay(struct deletion *d, const char *path, uns
 static bool is_foreign(const struct deletion *d, const char *path)
 {
 	json_auto_t *record = csv_vm_owner_read(path);
+	const char *owner = csv_vm_other_owner(&d->vm, path, record);
 
 	if (is_owned(d, path, record))
 		return is_needed(d, path, record);
-	if (json_object_get(record, "vm") && !json_object_get(record, "vm_uuid") && !csv_vm_owner_is(&d->vm, record))
-		csv_warning(d->c, "%s stays, because it belongs to the VM %s", path, csv_json_text(record, "vm"));
+	if (owner)
+		csv_warning(d->c, "%s stays, because it belongs to the VM %s", path, owner);
 	return true;
+}
+
+static void list_kept(struct deletion *d, const char *path)
+{
+	for (size_t i = 0; i < json_array_size(d->kept); i++)
+		if (!strcmp(json_string_value(json_array_get(d->kept, i)), path))
+			return;
+	json_array_append_new(d->kept, json_string_nocheck(path));
 }
 
 static bool keeps(struct deletion *d, const char *path, bool foreign)
@@ -135,7 +144,7 @@ static bool keeps(struct deletion *d, const char *path, bool foreign)
 
 	/* csvfs itself frees a removed parent together with its last child. */
 	if (kept && !csv_chain_is_kept(path))
-		json_array_append_new(d->kept, json_string_nocheck(path));
+		list_kept(d, path);
 	return kept;
 }
 
@@ -227,6 +236,52 @@ static bool has_own_folder(const struct csv_vm *vm)
 	return csv_vm_has_named_folder(vm);
 }
 
+/* ---- what stays ---- */
+
+static void list_kept_checkpoints(struct deletion *d, const char *path)
+{
+	struct csv_ckpt_part part;
+	enum csv_err err = csv_ckpt_part_open(&part, path, NULL);
+
+	for (unsigned i = 0; !err && i < part.count; i++) {
+		const char *file = csv_arena_printf(&d->vm.r.arena, "%s/%s", part.folder, part.checkpoints[i].file);
+
+		if (!access(file, F_OK))
+			list_kept(d, file);
+	}
+	csv_ckpt_part_close(&part);
+}
+
+/* The CDs, firmware and TPM folder that are still there, and the checkpoints of each file that stays. */
+static void list_other_kept(struct deletion *d)
+{
+	for (const struct csv_vm_file *file = d->vm.r.files; file; file = file->next)
+		if ((file->role == CSV_VM_PLATFORM || file->role == CSV_VM_TPM) && file->entry &&
+		    file->entry != d->folder && !access(file->path, F_OK))
+			list_kept(d, file->path);
+	for (size_t i = 0, count = json_array_size(d->kept); i < count; i++)
+		list_kept_checkpoints(d, json_string_value(json_array_get(d->kept, i)));
+}
+
+/* The checkpoints of a disk that has left the definition, or is missing, can only be found here. */
+static void report_folder(struct deletion *d)
+{
+	const char *example = NULL;
+
+	csv_dir_each(e, "%s", d->folder->handle) {
+		const char *path = csv_arena_printf(&d->vm.r.arena, "%s/%s", d->folder->path, e.name);
+
+		if (lgetxattr(path, CSV_XATTR_SNAPSHOT, NULL, 0) >= 0)
+			list_kept(d, path);
+		else if (!example && *e.name != '.')
+			example = basename(path);
+	}
+	csv_warning(d->c, "the folder %s stays, because it holds other files%s%s", d->folder->path,
+		    example ? ", such as " : "", example ?: "");
+}
+
+/* ---- the command ---- */
+
 static enum csv_err remove_all(struct deletion *d, const char *name)
 {
 	const struct csv_vm *vm = &d->vm;
@@ -245,6 +300,7 @@ static enum csv_err remove_all(struct deletion *d, const char *name)
 		err = remove_tpm_state(d, vm->tpm->entry);
 	if (err)
 		return err;
+	list_other_kept(d);
 	for (const struct csv_vm_file *file = vm->r.files; file; file = file->next)
 		if (file->entry)
 			csv_vm_owner_drop_definition(file->entry, vm->origin.root, vm->definition->entry);
@@ -253,7 +309,7 @@ static enum csv_err remove_all(struct deletion *d, const char *name)
 	unlinkat(folder->fd, csv_arena_printf(&d->vm.r.arena, ".%s.lease", name), 0);
 	err = remove_entry(d, vm->definition->entry);
 	if (!err && d->folder && unlinkat(folder->parent->fd, folder->name, AT_REMOVEDIR))
-		csv_warning(d->c, "the folder %s stays, because it holds other files", folder->path);
+		report_folder(d);
 	return err;
 }
 

@@ -6,10 +6,12 @@
 #include "tools/csvadm/vm/inventory.h"
 
 #include <dirent.h>
+#include <fnmatch.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "lib/base/files.h"
@@ -315,6 +317,35 @@ static void list_defined(struct reader *r, const json_t *volume)
 	else
 		csv_dir_each(e, "%s/" CSV_VM_DIRECTORY, csv_json_text(volume, "dir"))
 			add_defined(r->inv, volume, e.name);
+}
+
+static void add_renamed(json_t *rows, const char *root, const char *folder)
+{
+	char path[2 * PATH_MAX];
+	struct stat st;
+
+	snprintf(path, sizeof(path), "%s/" CSV_VM_DIRECTORY "/%s/%s.ini", root, folder, folder);
+	if (csv_name_ok(folder, CSV_VMNAME_MAX) && !access(path, F_OK))
+		return;
+	csv_dir_each(e, "%s/" CSV_VM_DIRECTORY "/%s", root, folder) {
+		snprintf(path, sizeof(path), "%s/" CSV_VM_DIRECTORY "/%s/%s", root, folder, e.name);
+		if (!fnmatch("*.ini", e.name, FNM_PERIOD) && !lstat(path, &st) && S_ISREG(st.st_mode))
+			json_array_append_new(rows, csv_vm_row(path, "stopped", NULL, CSV_MANAGER_LAUNCH, path));
+	}
+}
+
+json_t *csv_inventory_find_renamed(const struct csv_inventory *inv)
+{
+	json_t *rows = json_array();
+
+	for (size_t i = 0; i < json_array_size(inv->volumes); i++) {
+		const char *root = csv_json_text(json_array_get(inv->volumes, i), "dir");
+
+		csv_dir_each(e, "%s/" CSV_VM_DIRECTORY, root)
+			if (strcmp(e.name, ".") != 0 && strcmp(e.name, "..") != 0)
+				add_renamed(rows, root, e.name);
+	}
+	return rows;
 }
 
 /* ---- the whole ---- */

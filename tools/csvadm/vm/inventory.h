@@ -10,6 +10,8 @@
 
 #define CSV_MOVE_UNFINISHED "the move of %s to %s is not finished"
 #define CSV_MOVE_HINT "wait for it, or run csvadm vm move again"
+#define CSV_RENAMED "the VM of %s is not listed, because it is not defined as vms/NAME/NAME.ini"
+#define CSV_RENAMED_HINT "rename its folder or that file"
 
 struct csv_inventory {
 	char self[CSV_NODENAME_MAX + 1]; /* this node */
@@ -34,6 +36,12 @@ enum csv_err csv_inventory_read_prompt_volumes(struct csv_call *c, struct csv_in
 void csv_inventory_free(struct csv_inventory *inv);
 /* The row of `offline` that an absolute path lies on, or NULL. */
 const json_t *csv_inventory_find_offline(const struct csv_inventory *inv, const char *path);
+
+/*
+ * The definitions in those folders of vms that have no NAME/NAME.ini, as after a rename. Each is a row like those of
+ * `vms`, with its path as its name. The caller drops the array.
+ */
+json_t *csv_inventory_find_renamed(const struct csv_inventory *inv);
 
 /* Whether a vm move of this VM to this row of `volumes` has not finished. */
 bool csv_inventory_moves_to(const json_t *volume, const char *name);

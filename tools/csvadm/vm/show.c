@@ -23,9 +23,15 @@
 
 static void warn_of_gaps(struct csv_call *c, const struct csv_inventory *inv)
 {
+	json_auto_t *renamed = csv_inventory_find_renamed(inv);
 	const json_t *item;
 	size_t i;
 
+	json_array_foreach(renamed, i, item)
+	{
+		if (!csv_json_find(inv->vms, "definition", csv_json_text(item, "definition")))
+			csv_warning(c, CSV_RENAMED "; " CSV_RENAMED_HINT, csv_json_text(item, "definition"));
+	}
 	json_array_foreach(inv->unreported, i, item)
 	{
 		csv_warning(c, "%s has not listed all its VMs, so only the defined ones are known",

@@ -3,14 +3,12 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <fnmatch.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-#include "lib/base/files.h"
 #include "lib/base/try.h"
 #include "lib/text/json.h"
 #include "lib/vm/view_name.h"
@@ -179,37 +177,16 @@ static enum csv_err add_listed(struct csv_call *c, const char *root, enum csv_vm
 	return CSV_OK;
 }
 
-/* The inventory misses a VM whose folder has been renamed, but that VM still needs its files. */
-static void add_renamed(const char *root, enum csv_vm_uses uses, const char *except, json_t *users)
-{
-	char path[2 * PATH_MAX];
-
-	csv_dir_each(folder, "%s/" CSV_VM_DIRECTORY, root) {
-		snprintf(path, sizeof(path), "%s/" CSV_VM_DIRECTORY "/%s/%s.ini", root, folder.name, folder.name);
-		if (!access(path, F_OK))
-			continue;
-		csv_dir_each(file, "%s/" CSV_VM_DIRECTORY "/%s", root, folder.name) {
-			json_auto_t *name = NULL;
-			struct stat st;
-
-			snprintf(path, sizeof(path), "%s/" CSV_VM_DIRECTORY "/%s/%s", root, folder.name, file.name);
-			if (fnmatch("*.ini", file.name, FNM_PERIOD) || lstat(path, &st) || !S_ISREG(st.st_mode) ||
-			    (except && !strcmp(path, except)))
-				continue;
-			name = json_string_nocheck(path);
-			csv_vm_add_uses(users, path, uses, name);
-		}
-	}
-}
-
 enum csv_err csv_vm_find_users(struct csv_call *c, enum csv_vm_uses uses, const char *except, json_t *users)
 {
 	struct csv_inventory inv;
 	enum csv_err err = csv_inventory_read(c, NULL, &inv);
+	json_auto_t *renamed = csv_inventory_find_renamed(&inv);
 	const json_t *row;
 	size_t i;
 
 	json_array_extend(inv.vms, inv.unnamed);
+	json_array_extend(inv.vms, renamed);
 	json_array_foreach(inv.vms, i, row)
 	{
 		const char *path = csv_json_text(row, "definition");
@@ -221,7 +198,6 @@ enum csv_err csv_vm_find_users(struct csv_call *c, enum csv_vm_uses uses, const 
 		err = csv_domains_record(c, &inv, users);
 	json_array_foreach(inv.volumes, i, row)
 	{
-		add_renamed(csv_json_text(row, "dir"), uses, except, users);
 		if (!err)
 			err = add_listed(c, csv_json_text(row, "dir"), uses, except, json_object_size(inv.absent) > 0,
 					 users);
