@@ -56,16 +56,18 @@ class Year:
         return csvadm(self.node, *words)
 
     def write(self):
-        """Through the guest's devices. The first MiB of the first disk has the guest's code."""
+        """Through the guest's devices. The first MiB of the first disk has the guest's code.
+
+        QEMU keeps a qcow2 image's new tables in memory until the guest flushes.
+        """
         with qmp.Client(self.node.path("/run/csvfs/vm/web1.qmp")) as monitor:
             for _ in range(self.rng.randrange(6)):
                 disk, value = self.rng.randrange(len(FILES)), self.rng.choice([0, *self.rng.randbytes(3)])
                 old, length = self.contents[disk], self.rng.choice([1, 9, 128, 700]) * SECTOR
                 at = self.rng.randrange(MIB * (disk == 0), len(old) - length + 1, SECTOR)
                 self.contents[disk] = old[:at] + bytes([value]) * length + old[at + length:]
-                command = f"write {f'-P {value}' if value else '-z -u'} {at} {length}"
-                monitor.execute("human-monitor-command",
-                                command_line=f'qemu-io -d sata-disk{disk} "{command}"')
+                for command in f"write {f'-P {value}' if value else '-z -u'} {at} {length}", "flush":
+                    monitor.execute("human-monitor-command", command_line=f'qemu-io -d sata-disk{disk} "{command}"')
 
     def stop_or_start(self):
         if self.runs:
