@@ -201,6 +201,7 @@ static void dead_step(struct iscsi_dev *d, struct iscsi_ctl *ctl, enum csv_err e
 static void loop(struct iscsi_dev *d)
 {
 	while (!csv_iscsi_may_end(d)) {
+		unsigned wait_ms = csv_answers_wait_ms(&d->answers, csv_mono_ns(), 1000);
 		struct iscsi_ctl *ctl = first_ctl(d);
 		enum csv_err err;
 
@@ -220,10 +221,10 @@ static void loop(struct iscsi_dev *d)
 			csv_iscsi_resume(d);
 		else if (d->direct_works && !d->on_trial)
 			csv_iscsi_return(d);
-		else if (!ctl && d->answers.due)
+		else if (!ctl && !wait_ms)
 			csv_iscsi_confirm(d);
 		else if (!ctl)
-			csv_iscsi_pump(d, 1000);
+			csv_iscsi_pump(d, wait_ms);
 		else if (csv_iscsi_pr_run(d, ctl)) /* else again, on the next session */
 			end_ctl(d, ctl);
 	}

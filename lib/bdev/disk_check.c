@@ -18,6 +18,7 @@ struct check {
 	enum csv_err flush_err;	   /* of SYNCHRONIZE CACHE */
 	enum csv_err err;	   /* of the other commands */
 	bool lost;		   /* the key is gone, or the target has restarted */
+	bool silent;		   /* the name or the key is wrong, and the target has no report of a change */
 	uint64_t errors;	   /* csv_survey_errors() afterwards */
 };
 
@@ -51,6 +52,9 @@ static void send_commands(struct disk_dev *d, struct check *c)
 		c->err = csv_disk_look_for_key(d, c->key, &c->lost);
 		d->key_seen_ms = csv_mono_ms();
 	}
+	if (c->err == CSV_IDENTITY || c->lost)
+		c->silent = csv_guard_swap_was_silent(d->path[d->current % d->npaths]) &&
+			    csv_survey_errors(&d->survey) == d->known_errors;
 	csv_disk_note_looks(d, false);
 	pthread_mutex_unlock(&d->pr_lock);
 }
@@ -62,6 +66,10 @@ static void judge(struct disk_dev *d, const struct check *c)
 
 	if (c->lost || (!confirmed && c->confirm))
 		csv_bdev_generation_bump(&d->dev);
+	if (c->err == CSV_IDENTITY || c->lost)
+		d->answers.doubt_ns = csv_mono_ns();
+	if (d->answers.read_ns && c->silent)
+		d->guard.misread = c->lost ? CSV_MISREAD_NO_KEY : CSV_MISREAD_OTHER_LUN;
 	if (c->err != CSV_OK)
 		csv_disk_want_check(d, c->err == CSV_IDENTITY ? CSV_OTHER_LUN : "no path to the LUN");
 	else if (c->lost && d->guard.has_owner)

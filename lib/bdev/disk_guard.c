@@ -490,6 +490,7 @@ static void check_key(struct disk_dev *d, uint64_t key)
 static void step(struct disk_dev *d)
 {
 	bool dead, check, unchecked, held, confirm;
+	unsigned wait_ms;
 	uint64_t due_key;
 	enum csv_err err;
 
@@ -498,11 +499,12 @@ static void step(struct disk_dev *d)
 	check = d->check;
 	unchecked = !csv_list_empty(&d->unchecked);
 	held = !csv_list_empty(&d->held);
-	confirm = d->confirm || d->answers.due || unchecked;
+	wait_ms = csv_answers_wait_ms(&d->answers, csv_mono_ns(), TICK_MS);
+	confirm = d->confirm || !wait_ms || unchecked;
 	due_key = d->key_due && d->guard.has_owner ? d->guard.key : 0;
 	d->key_due = false;
 	if (dead ? !held && !unchecked : !check && !confirm && !due_key)
-		csv_disk_wait(d, &d->changed, TICK_MS);
+		csv_disk_wait(d, &d->changed, dead ? TICK_MS : wait_ms);
 	pthread_mutex_unlock(&d->lock);
 	if (dead)
 		csv_disk_fail_all(d, err);

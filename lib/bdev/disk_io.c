@@ -122,6 +122,7 @@ static bool doubts_lun(struct disk_dev *d, struct disk_req *req, uint64_t errors
 	if (errors == d->known_errors || !d->guard.has_owner || d->route.relay)
 		return false;
 	d->confirm |= CSV_CONFIRM_FULLY;
+	csv_answers_sign(&d->answers, csv_mono_ns());
 	pthread_cond_broadcast(&d->changed);
 	return req->repeats++ < DISK_IO_TRIES;
 }
@@ -131,7 +132,7 @@ static void io_done(struct csv_io *io, enum csv_err err)
 	struct disk_req *req = csv_list_entry(io, struct disk_req, io);
 	struct disk_dev *d = req->d;
 	enum disk_doubt doubt = judge_write(d, req, err);
-	uint64_t errors = csv_survey_errors(&d->survey);
+	uint64_t errors = csv_survey_errors(&d->survey), due_ns;
 	enum csv_err dead;
 	bool later, again, waits;
 
@@ -141,8 +142,9 @@ static void io_done(struct csv_io *io, enum csv_err err)
 	if (doubt != DISK_NO_DOUBT)
 		csv_disk_note_doubt(d, doubt);
 	again = doubt || (err == CSV_OK && doubts_lun(d, req, errors));
-	waits =
-	    err == CSV_OK && csv_answers_note(&d->answers, csv_mono_ns(), io->flags & CSV_IO_FINAL, d->guard.has_owner);
+	due_ns = d->answers.due_ns;
+	waits = err == CSV_OK &&
+		csv_answers_note(&d->answers, csv_mono_ns(), io->op, io->flags & CSV_IO_FINAL, d->guard.has_owner);
 	if (err == CSV_OK && d->inflight.next == &req->link)
 		d->advanced_ms = d->answers.last_ns / CSV_NS_PER_MS;
 	csv_list_del(&req->link);
@@ -163,7 +165,7 @@ static void io_done(struct csv_io *io, enum csv_err err)
 		err = err != CSV_OK || later ? dead : CSV_OK;
 		later = false;
 	} else if (later) {
-		d->confirm |= d->answers.doubted ? CSV_CONFIRM_QUICKLY : 0;
+		d->confirm |= d->answers.doubt_ns ? CSV_CONFIRM_QUICKLY : 0;
 		csv_list_push_back(again ? &d->held : &d->unchecked, &req->link);
 	} else {
 		later = csv_disk_hold_for_check(d, req, err);
@@ -175,7 +177,7 @@ static void io_done(struct csv_io *io, enum csv_err err)
 	}
 	/* Last, for with it the device may be closed. */
 	d->ninflight--;
-	if (later || d->answers.due || d->shut || d->closing || d->guard.state != CSV_PATH_ONLINE)
+	if (later || d->answers.due_ns != due_ns || d->shut || d->closing || d->guard.state != CSV_PATH_ONLINE)
 		pthread_cond_broadcast(&d->changed);
 	pthread_mutex_unlock(&d->lock);
 }

@@ -58,6 +58,9 @@ enum csv_path_state csv_guard_decide(enum csv_guard_outcome outcome, bool may_re
 	case CSV_GUARD_ROLLBACK:
 		*reason = CSV_ROLLED_BACK;
 		return CSV_PATH_FAILED;
+	case CSV_GUARD_MISLED:
+		*reason = CSV_GUARD_MISREAD;
+		return CSV_PATH_FAILED;
 	case CSV_GUARD_ABANDONED:
 		return CSV_PATH_FAILED;
 	case CSV_GUARD_OTHER_LUN: /* the administrator may correct the mapping in time */
@@ -76,31 +79,57 @@ unsigned csv_guard_confirm_after(uint64_t idle_ns, bool has_owner)
 	return has_owner && idle_ns >= CSV_GUARD_GAP_MS * CSV_NS_PER_MS ? CSV_CONFIRM_QUICKLY : 0;
 }
 
-bool csv_answers_note(struct csv_answers *a, uint64_t now_ns, bool final, bool has_owner)
+bool csv_answers_note(struct csv_answers *a, uint64_t now_ns, enum csv_io_op op, bool final, bool has_owner)
 {
+	uint64_t window_ns = CSV_GUARD_GAP_MS * CSV_NS_PER_MS + CSV_GUARD_WINDOW_TRIPS * a->trip_ns;
 	bool waits;
 
-	a->doubted |= now_ns - a->last_ns >= CSV_GUARD_GAP_MS * CSV_NS_PER_MS + CSV_GUARD_LATE_TRIPS * a->trip_ns;
-	a->doubted &= has_owner;
+	if (!a->doubt_ns && now_ns - a->last_ns >= window_ns)
+		a->doubt_ns = now_ns;
 	a->last_ns = now_ns;
-	waits = has_owner && (final || a->doubted);
-	a->due |= waits || (has_owner && now_ns - a->checked_ns >= CSV_GUARD_BUSY_MS * CSV_NS_PER_MS);
+	if (!has_owner) {
+		a->doubt_ns = a->due_ns = 0;
+		return false;
+	}
+	waits = final || a->doubt_ns;
+	if (waits || !a->due_ns)
+		a->due_ns = waits ? now_ns : a->checked_ns + window_ns;
+	if (!waits && op == CSV_IO_READ)
+		a->read_ns = now_ns;
 	return waits;
+}
+
+void csv_answers_sign(struct csv_answers *a, uint64_t now_ns)
+{
+	a->doubt_ns = now_ns;
+	a->read_ns = 0;
+}
+
+unsigned csv_answers_wait_ms(const struct csv_answers *a, uint64_t now_ns, unsigned limit_ms)
+{
+	if (!a->due_ns || a->due_ns >= now_ns + limit_ms * CSV_NS_PER_MS)
+		return limit_ms;
+	return a->due_ns <= now_ns ? 0 : (unsigned)((a->due_ns - now_ns - 1) / CSV_NS_PER_MS) + 1;
 }
 
 void csv_answers_begin_check(struct csv_answers *a, uint64_t now_ns)
 {
 	a->checked_ns = now_ns;
-	a->due = false;
+	a->due_ns = 0;
 }
 
 void csv_answers_end_check(struct csv_answers *a, uint64_t now_ns, bool confirmed)
 {
 	CSV_ASSERT(a->checked_ns <= now_ns);
-	if (confirmed && (!a->trip_ns || now_ns - a->checked_ns < a->trip_ns))
-		a->trip_ns = now_ns - a->checked_ns;
-	a->doubted &= !confirmed;
 	a->last_ns = now_ns;
+	if (!confirmed)
+		return;
+	if (!a->trip_ns || now_ns - a->checked_ns < a->trip_ns)
+		a->trip_ns = now_ns - a->checked_ns;
+	if (a->doubt_ns <= a->checked_ns)
+		a->doubt_ns = 0;
+	if (a->read_ns <= a->checked_ns)
+		a->read_ns = 0;
 }
 
 /* A third of the timeout is always left for the attempts, however late the loss was noticed. */
@@ -420,6 +449,7 @@ void csv_guard_resume(struct csv_guard *g, const char *node, const char *text, u
 		g->returned_ms = now;
 	g->redirected = node != NULL;
 	g->other_lun = false;
+	g->misread = CSV_MISREAD_NONE;
 	if (node)
 		snprintf(reason, sizeof(reason), "through node %.63s, because the direct path failed: %s", node,
 			 g->direct_reason);
@@ -516,8 +546,18 @@ enum csv_err csv_guard_confirm_id(struct csv_scsi_port *port, const char *id, un
 	return port->tgtd ? CSV_OK : csv_lun_check_name(port, id);
 }
 
+/* TEST UNIT READY */
+bool csv_guard_swap_was_silent(struct csv_scsi_port *port)
+{
+	struct csv_scsi_cmd cmd = { .cdb_len = 6 };
+
+	return port->command(port, &cmd) != CSV_OK || cmd.status != CSV_SAM_CHECK_CONDITION;
+}
+
 enum csv_guard_outcome csv_guard_note_other_lun(struct csv_guard *g)
 {
+	if (g->misread)
+		return CSV_GUARD_MISLED;
 	pthread_mutex_lock(g->lock);
 	g->other_lun = true;
 	pthread_mutex_unlock(g->lock);
@@ -603,10 +643,13 @@ static enum csv_guard_outcome check_rollback(struct csv_guard *g)
 
 enum csv_guard_outcome csv_guard_verify(struct csv_guard *g)
 {
-	enum csv_err err = g->ops->check_identity ? g->ops->check_identity(g->dev) : CSV_OK;
 	enum csv_guard_outcome outcome;
+	enum csv_err err;
 	void *block;
 
+	if (g->misread == CSV_MISREAD_OTHER_LUN)
+		return CSV_GUARD_MISLED;
+	err = g->ops->check_identity ? g->ops->check_identity(g->dev) : CSV_OK;
 	if (err != CSV_OK)
 		return err == CSV_IDENTITY ? csv_guard_note_other_lun(g) : outcome_of(err);
 	if (!csv_guard_has_owner(g)) {

@@ -18,13 +18,12 @@ struct csv_scsi_port;
 #define CSV_GUARD_HOLD_MAX_MS 64000u /* and the most, for a path that keeps failing */
 #define CSV_GUARD_REFUSED "the LUN refuses this host's writes though it is registered"
 #define CSV_GUARD_KEY_GONE "this host's reservation key is gone"
+#define CSV_GUARD_MISREAD "the array put another LUN in this one's place without a report, and reads may have reached it"
 #define CSV_GUARD_DROPS_FRAMES "the path to the target drops large frames; check the MTU of its ports"
 /* After so long without a request, the LUN is confirmed before the next (F9).  Two runs of tgtadm swap a LUN in 1.2 ms. */
 #define CSV_GUARD_IDLE_MS 250u
 #define CSV_GUARD_GAP_MS 1u /* the same with one command, on a mount's device */
-#define CSV_GUARD_BUSY_MS 100u /* a mount that never pauses sends that command this often, beside its requests */
-/* An answer is late after a silence of CSV_GUARD_GAP_MS and so many round trips.  This bounds the cost of its check. */
-#define CSV_GUARD_LATE_TRIPS 4u
+#define CSV_GUARD_WINDOW_TRIPS 4u /* see struct csv_answers; this bounds the cost of the checks on a slow path */
 /* A request that has lost so many sessions or paths shows that they do not work, even if logins succeed. */
 #define CSV_GUARD_STUCK_LOSSES 2u
 
@@ -35,17 +34,31 @@ enum csv_confirm {
 };
 
 /*
- * F9: a LUN can be swapped between a check and the request that follows it.  So some answers count only when a check
- * that began after them has confirmed the LUN, and the device's generation is still the one in which the request was
- * sent.  Otherwise the request is sent again.  These are the answers to CSV_IO_FINAL, a late answer, and each one after
- * a late one.  Any other write still has its copy, and a check that fails makes the generation grow (J4).
+ * F9: a LUN can be swapped between a check and the request that follows it.  So a check follows every answer, and one
+ * begins at most once in a window: CSV_GUARD_GAP_MS and CSV_GUARD_WINDOW_TRIPS round trips.
+ *
+ * Some answers have their check at once, and count only when it has confirmed the LUN and the device's generation is still
+ * the one in which the request was sent.  Otherwise the request is sent again.  These are the answers to CSV_IO_FINAL,
+ * and all that follow a sign of a change or a silence of a window.
+ *
+ * Other answers are passed on before their check.  Such a write still has its copy, and a check that fails makes the
+ * generation grow (J4).  A read cannot be taken back.  If its check finds another LUN, and the target has reported nothing,
+ * the device fails, so that nothing which follows from the wrong data reaches the right LUN.
  */
 struct csv_answers {
 	uint64_t last_ns;    /* when the LUN last answered a request, or was confirmed */
 	uint64_t checked_ns; /* when the last check began */
 	uint64_t trip_ns;    /* the shortest time that a confirmation has taken; 0: there was none */
-	bool doubted;        /* an answer was late, and the LUN has not been confirmed since */
-	bool due;            /* a check must follow the answers so far; requests may go on meanwhile */
+	uint64_t due_ns;     /* when the next check must begin; 0: no answer needs one */
+	uint64_t doubt_ns;   /* of the last sign or the first silence; 0: the LUN has been confirmed since */
+	uint64_t read_ns;    /* when a read was last passed on; 0: the LUN has been confirmed since, or gave a sign */
+};
+
+/* What a check has found behind reads that were passed on, if the target had no report of a change. */
+enum csv_misread {
+	CSV_MISREAD_NONE,
+	CSV_MISREAD_NO_KEY,    /* tgt's LUNs differ only in that.  F2 ends with CSV_GUARD_MISLED if it finds another */
+	CSV_MISREAD_OTHER_LUN, /* F2 ends so in any case */
 };
 
 /* The result of one attempt to recover the path. */
@@ -53,6 +66,7 @@ enum csv_guard_outcome {
 	CSV_GUARD_VERIFIED,  /* the slot is live and the key is registered, or the device has no owner */
 	CSV_GUARD_FENCED,    /* the slot says that this mount is fenced */
 	CSV_GUARD_OTHER_LUN, /* another LUN answers under this name */
+	CSV_GUARD_MISLED,    /* another LUN may have answered reads that were passed on */
 	CSV_GUARD_ABANDONED, /* the owner left after the key was registered again, and before it judged the slot */
 	CSV_GUARD_UNSURE,    /* the LUN answers, but a step failed */
 	CSV_GUARD_LOST,      /* the LUN does not answer on this path */
@@ -98,6 +112,7 @@ struct csv_guard {
 	struct csv_bdev_guard owner; /* the mount; changed only with `callbacks` held too */
 	bool has_owner, had_owner;
 	bool slot_fenced;            /* the owner has judged its slot to be fenced */
+	enum csv_misread misread;    /* the back end sets it before it starts F2 */
 	bool unconfirmed;            /* step 4 has run, and step 5 has not yet found the slot live */
 	bool other_lun;              /* another LUN has answered during this pause */
 	uint64_t key;                /* from the last successful pr_register(); 0: not registered */
@@ -127,7 +142,11 @@ enum csv_path_state csv_guard_decide(enum csv_guard_outcome outcome, bool may_re
 /* The enum csv_confirm that a request needs if none has been under way for `idle_ns`, or 0. */
 unsigned csv_guard_confirm_after(uint64_t idle_ns, bool has_owner);
 /* The LUN has answered a request.  Returns whether the answer must wait for a confirmation. */
-bool csv_answers_note(struct csv_answers *a, uint64_t now_ns, bool final, bool has_owner);
+bool csv_answers_note(struct csv_answers *a, uint64_t now_ns, enum csv_io_op op, bool final, bool has_owner);
+/* The target has reported a change.  It would have done so before any answer from another LUN. */
+void csv_answers_sign(struct csv_answers *a, uint64_t now_ns);
+/* How long the next check can wait, at most `limit_ms`.  0: it is due. */
+unsigned csv_answers_wait_ms(const struct csv_answers *a, uint64_t now_ns, unsigned limit_ms);
 /* A check begins, which covers the answers so far.  Then it ends. */
 void csv_answers_begin_check(struct csv_answers *a, uint64_t now_ns);
 void csv_answers_end_check(struct csv_answers *a, uint64_t now_ns, bool confirmed);
@@ -203,6 +222,8 @@ enum csv_guard_outcome csv_guard_note_other_lun(struct csv_guard *g);
  * *needs_key says whether the caller must also find its key there.
  */
 enum csv_err csv_guard_confirm_id(struct csv_scsi_port *port, const char *id, unsigned confirm, bool *needs_key);
+/* After a failed check: false if the target has a report of the change for the next command.  INQUIRY never gets one. */
+bool csv_guard_swap_was_silent(struct csv_scsi_port *port);
 /* Steps 3 to 5.  The caller has done steps 1 and 2. */
 enum csv_guard_outcome csv_guard_verify(struct csv_guard *g);
 /* Returns what csv_guard_decide() says, and carries out FAILED and FENCED.  After ONLINE the caller does step 6. */

@@ -91,6 +91,8 @@ void csv_iscsi_note_events(struct iscsi_dev *d, const struct csv_scsi_rule *rule
 		csv_bdev_generation_bump(&d->dev);
 	if (rule->events & CSV_LUN_CHANGED)
 		d->confirm |= CSV_CONFIRM_FULLY;
+	if (rule->events & (CSV_LUN_CHANGED | CSV_LUN_CHECK_KEY))
+		csv_answers_sign(&d->answers, csv_mono_ns());
 	if (rule->events & CSV_LUN_CLEARED)
 		d->cleared.ms = csv_mono_ms();
 	if ((rule->events & CSV_LUN_CHECK_KEY) && !d->check && csv_guard_has_owner(&d->guard)) {

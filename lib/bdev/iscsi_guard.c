@@ -425,6 +425,13 @@ void csv_iscsi_confirm(struct iscsi_dev *d)
 	err = csv_guard_confirm_id(&d->port, d->dev.lun_id, confirm | CSV_CONFIRM_QUICKLY, &needs_key);
 	if (err == CSV_OK && key && needs_key)
 		err = csv_pr_count_key(&d->port, key, &keys, &generation);
+	if (err == CSV_IDENTITY || (err == CSV_OK && !keys)) {
+		d->gate = false;
+		d->answers.doubt_ns = csv_mono_ns();
+		/* A request may get the report meanwhile, which clears read_ns. */
+		if (d->answers.read_ns && csv_guard_swap_was_silent(&d->port) && d->answers.read_ns)
+			d->guard.misread = err ? CSV_MISREAD_OTHER_LUN : CSV_MISREAD_NO_KEY;
+	}
 	confirmed = err == CSV_OK && keys && d->up;
 	if (!confirmed && d->up) /* the loss of the session has been counted */
 		csv_bdev_generation_bump(&d->dev);

@@ -338,7 +338,7 @@ static void conclude(struct iscsi_cmd *cmd, const struct csv_scsi_cmd *answer, c
 	case CSV_ACT_DONE:
 		if (cmd->op == CSV_IO_WRITE)
 			cmd->d->conflict_ms = cmd->d->checks = 0;
-		cmd->d->confirm |= cmd->d->answers.doubted ? CSV_CONFIRM_QUICKLY : 0;
+		cmd->d->confirm |= cmd->d->answers.doubt_ns ? CSV_CONFIRM_QUICKLY : 0;
 		if (cmd->waits)
 			csv_list_push_back(&cmd->d->unchecked, &cmd->link);
 		else
@@ -424,7 +424,7 @@ static void io_cb(struct iscsi_context *ctx, int status, void *data, void *arg)
 	csv_iscsi_read_answer(cmd->task, status, &answer);
 	if (cmd->d->inflight.next == &cmd->link)
 		cmd->d->advanced_ms = cmd->d->turn_ms;
-	cmd->waits = csv_answers_note(&cmd->d->answers, csv_mono_ns(), is_final(cmd),
+	cmd->waits = csv_answers_note(&cmd->d->answers, csv_mono_ns(), cmd->op, is_final(cmd),
 				      !cmd->d->single && csv_guard_has_owner(&cmd->d->guard));
 	cmd->lost_ms = cmd->losses = 0;
 	cmd->ignored = false;

@@ -273,20 +273,23 @@ static void open_kept(void)
 	assert_int_equal(csv_bdev_keep(a.dev, CSV_KEEP_TOOL_BYTES, &a.dev), CSV_OK);
 	fake_hang_commands(&lun, true);
 	usleep(CSV_GUARD_GAP_MS * 1000);
-	begin(&w, CSV_IO_READ);
+	begin(&w, CSV_IO_DISCARD);
 	usleep(20 * 1000);
 	fake_hang_commands(&lun, false);
 	assert_true(reached(&w.done, 1));
 }
 
-/* The LUN is swapped between two requests that follow each other at once.  The other one has the same key. */
+/*
+ * The LUN is swapped between a check and its request, and back after the answer.  The other one has the same key.  No
+ * request follows NEVER_FLUSHED before the swap back.
+ */
 static void test_swap_without_a_pause_loses_no_write(void **state)
 {
 	enum { FLUSHED, FUA, WRITE_THROUGH, NEVER_FLUSHED };
 
 	for (int kind = FLUSHED; kind <= NEVER_FLUSHED; kind++) {
 		bool has_copy = kind == FLUSHED || kind == NEVER_FLUSHED;
-		struct write w, keeps_busy;
+		struct write w;
 
 		setup(state);
 		lun.write_through = kind == WRITE_THROUGH;
@@ -294,25 +297,66 @@ static void test_swap_without_a_pause_loses_no_write(void **state)
 		fake_park(&lun, 0);
 		begin_with(&w, CSV_IO_WRITE, kind == FUA ? CSV_IO_FUA : 0);
 		AWAIT(host->nwaiting == 1);
-		begin(&keeps_busy, CSV_IO_READ);
 		LOCKED(lun.name = 'B');
 		fake_let_go(&lun, 0);
-		while (kind == NEVER_FLUSHED && !a.paused)
-			if (keeps_busy.done)
-				begin(&keeps_busy, CSV_IO_READ);
 		if (kind == FLUSHED && w.done)
 			begin(&w, CSV_IO_FLUSH);
 		assert_true(reached(&a.paused, 1));
 		assert_true(kind == NEVER_FLUSHED || !w.done);
 		LOCKED(lun.cache[DATA][0] = lun.media[DATA][0] = 0);
 		LOCKED(lun.name = 'A');
-		assert_true(reached(&w.done, 1) && reached(&keeps_busy.done, 1));
+		assert_true(reached(&w.done, 1));
 		assert_int_equal(w.done, 1);
 		if (has_copy)
 			assert_int_equal(csv_bdev_flush(a.dev), CSV_OK);
 		assert_int_equal(LOCKED(lun.cache[DATA][0]), 'w');
 		node_close(&a);
 	}
+}
+
+/* Returns when the LUN has been swapped under a read whose answer was not late, and so has been passed on. */
+static void read_from_another_lun(bool reported)
+{
+	for (;;) {
+		struct write w;
+
+		setup(NULL);
+		open_kept();
+		fake_park(&lun, 0);
+		begin(&w, CSV_IO_READ);
+		AWAIT(host->nwaiting == 1);
+		fake_hang_commands(&lun, true);
+		fake_let_go(&lun, 0);
+		LOCKED(lun.name = w.done ? 'B' : 'A');
+		LOCKED(host->path[0].errors += reported);
+		if (w.done)
+			break;
+		fake_hang_commands(&lun, false);
+		assert_true(reached(&w.done, 1));
+		node_close(&a);
+	}
+	fake_hang_commands(&lun, false);
+}
+
+/* Whoever has got another LUN's data may write what follows from it, so the mount cannot go on. */
+static void test_read_before_a_silent_swap_fails_the_mount(void **state)
+{
+	unsigned writes;
+
+	read_from_another_lun(false);
+	assert_true(reached(&a.failed, 1));
+	writes = LOCKED(lun.writes);
+	LOCKED(lun.name = 'A');
+	assert_int_not_equal(put(&a, DATA, 'x', CSV_IO_FUA), CSV_OK);
+	assert_int_equal(LOCKED(lun.writes), writes);
+	node_close(&a);
+
+	/* The read would have got the report if it had come after the swap. */
+	read_from_another_lun(true);
+	assert_true(reached(&a.paused, 1));
+	LOCKED(lun.name = 'A');
+	assert_int_equal(put(&a, DATA, 'x', CSV_IO_FUA), CSV_OK);
+	node_close(&a);
 }
 
 /* As on a LUN that reports a recovered error for each command. */
@@ -358,6 +402,7 @@ int main(void)
 		cmocka_unit_test(test_request_that_another_lun_has_answered_is_sent_again),
 		cmocka_unit_test(test_late_answer_counts_only_from_the_right_lun),
 		cmocka_unit_test(test_swap_without_a_pause_loses_no_write),
+		cmocka_unit_test(test_read_before_a_silent_swap_fails_the_mount),
 		cmocka_unit_test_setup(test_errors_that_go_on_hold_no_request_for_ever, setup),
 		cmocka_unit_test(test_status_of_dm_multipath),
 	};

@@ -302,6 +302,7 @@ static void test_every_state_with_every_outcome(void **state)
 		{ CSV_GUARD_VERIFIED, false, -1, CSV_PATH_FAILED, "no owner" },
 		{ CSV_GUARD_FENCED, -1, -1, CSV_PATH_FENCED, "this node's slot is fenced" },
 		{ CSV_GUARD_OTHER_LUN, -1, -1, CSV_PATH_PAUSED, NULL },
+		{ CSV_GUARD_MISLED, -1, -1, CSV_PATH_FAILED, CSV_GUARD_MISREAD },
 		{ CSV_GUARD_UNSURE, -1, -1, CSV_PATH_PAUSED, NULL },
 		{ CSV_GUARD_LOST, -1, -1, CSV_PATH_PAUSED, NULL },
 		{ CSV_GUARD_BLOCKED, -1, -1, CSV_PATH_PAUSED, NULL },
@@ -318,7 +319,7 @@ static void test_every_state_with_every_outcome(void **state)
 				check_decision(d, (enum csv_path_state)from, may_resend, refused);
 				checked++;
 			}
-	assert_int_equal(checked, 6 * 5 * 2 * 2);
+	assert_int_equal(checked, 7 * 5 * 2 * 2);
 }
 
 static void test_owner_hears_of_each_change_once(void **state)
@@ -459,6 +460,28 @@ static void test_invariants(void **state)
 	}
 }
 
+/* Safety rules: F9 */
+static void test_answers_after_a_sign_wait_for_a_later_check(void **state)
+{
+	const uint64_t start = 1000 * 1000 * 1000, trip = 50 * 1000;
+	struct csv_answers a = { .last_ns = start, .checked_ns = start };
+
+	assert_int_equal(csv_answers_wait_ms(&a, start, 500), 500);
+	assert_false(csv_answers_note(&a, start + 1, CSV_IO_READ, false, true));
+	assert_int_equal(csv_answers_wait_ms(&a, start + 1, 500), CSV_GUARD_GAP_MS);
+	csv_answers_begin_check(&a, start + 2);
+	csv_answers_sign(&a, start + 3);
+	assert_int_equal(a.read_ns, 0);
+	assert_true(csv_answers_note(&a, start + 4, CSV_IO_READ, false, true));
+	assert_int_equal(csv_answers_wait_ms(&a, start + 4, 500), 0);
+	csv_answers_end_check(&a, start + trip, true);
+	assert_true(csv_answers_note(&a, start + trip + 1, CSV_IO_READ, false, true));
+	csv_answers_begin_check(&a, start + trip + 2);
+	csv_answers_end_check(&a, start + 2 * trip, true);
+	assert_int_equal(csv_answers_wait_ms(&a, start + 2 * trip, 500), 500);
+	assert_false(csv_answers_note(&a, start + 2 * trip + 1, CSV_IO_READ, false, true));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -473,6 +496,7 @@ int main(void)
 		cmocka_unit_test(test_flapping_path),
 		cmocka_unit_test(test_who_may_resend),
 		cmocka_unit_test(test_times),
+		cmocka_unit_test(test_answers_after_a_sign_wait_for_a_later_check),
 		cmocka_unit_test(test_invariants),
 	};
 

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/bdev/guard.h"
 #include "lib/scsi/scsi.h"
 #include "tests/unit/iscsi_rig.h"
 #include "tests/unit/proxy.h"
@@ -188,6 +189,8 @@ static void try_answer(struct csv_bdev *dev, const struct answer *a, enum use ho
 
 	if (how == FLUSH && a->outcome == FAILS && a->key == CSV_SENSE_ILLEGAL_REQUEST)
 		return;
+	if (how == RESERVATIONS) /* the check behind the last write must not take the answer */
+		assert_int_equal(write_new(dev, BLOCK, CSV_IO_FINAL), CSV_OK);
 	inject(port, a, opcodes[how], descriptor);
 	err = use(dev, how);
 	grown = csv_bdev_generation(dev) > generation;
@@ -536,6 +539,40 @@ static void test_final_requests_end_after_a_check(void **state)
 	node_close(&n);
 }
 
+static void *thaw_later(void *arg)
+{
+	usleep(200 * 1000);
+	tgt_thaw();
+	return NULL;
+}
+
+/* A slow first check leaves time to swap the LUN between a read and the check behind it. */
+/* Safety rules: F9 */
+static void test_read_before_a_silent_swap_fails_the_mount(void **state)
+{
+	bool failed = false;
+
+	for (int tries = 0; tries < 5 && !failed; tries++) {
+		char block[BLOCK];
+		pthread_t thread;
+		struct node n;
+
+		node_open_at(&n, TGT_LUN, 0xa, PATH_MS);
+		tgt_freeze();
+		usleep(CSV_GUARD_GAP_MS * 1000);
+		assert_int_equal(pthread_create(&thread, NULL, thaw_later, NULL), 0);
+		assert_int_equal(csv_bdev_read(n.dev, AT, block, BLOCK), CSV_OK);
+		pthread_join(thread, NULL);
+		tgt_replace();
+		for (int waited = 0; waited < 2000 && !n.failed; waited++)
+			usleep(1000);
+		failed = n.failed;
+		assert_true(!failed || write_new(n.dev, BLOCK, 0) == CSV_UNREACH);
+		node_close(&n);
+	}
+	assert_true(failed);
+}
+
 static int setup(void **state)
 {
 	if (!rig_possible)
@@ -575,6 +612,7 @@ int main(void)
 		WITH_PROXY(test_synchronize_cache),
 		WITH_PROXY(test_fua_refused),
 		WITH_PROXY(test_final_requests_end_after_a_check),
+		WITH_PROXY(test_read_before_a_silent_swap_fails_the_mount),
 	};
 
 	return RIG_RUN(tests);

@@ -100,6 +100,15 @@ void tgt_disguise(void)
 	assert_int_equal(run(ADM "--op update --mode logicalunit --tid 1 --lun 1 --params vendor_id=OTHER"), 0);
 }
 
+void tgt_replace(void)
+{
+	static unsigned serial;
+
+	assert_int_equal(run(ADM "--op delete --mode logicalunit --tid 1 --lun 1"), 0);
+	assert_int_equal(run(ADM "--op new --mode logicalunit --tid 1 --lun 1 -b %s", image), 0);
+	assert_int_equal(run(ADM "--op update --mode logicalunit --tid 1 --lun 1 --params scsi_sn=%u", ++serial), 0);
+}
+
 void tgt_portal(unsigned port, bool open)
 {
 	assert_int_equal(run(ADM "--op %s --mode portal --param portal=127.0.0.1:%u", open ? "new" : "delete", port),
