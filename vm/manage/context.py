@@ -21,8 +21,9 @@ Json = dict[str, Any]
 ENDING = (signal.SIGHUP, signal.SIGINT, signal.SIGTERM)
 LINE_S, BAR_S = 1.0, 0.2
 OF_STATUS = {INVALID: "inval", BUSY: "busy", MISSING: "noent"}
-OF_ERRNO = {errno.ENOENT: "noent", errno.EEXIST: "exist", errno.EBUSY: "busy", errno.ENOSPC: "nospc",
-            errno.ENOTDIR: "notdir"}
+NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
+OF_ERRNO = {errno.ENOENT: "noent", errno.EEXIST: "exist", errno.EBUSY: "busy", errno.ENOTDIR: "notdir",
+            **dict.fromkeys(NO_SPACE, "nospc")}
 
 
 class Failure(Exception):
@@ -44,7 +45,7 @@ def as_failure(error: Failure | LaunchError | OSError) -> Failure:
     if isinstance(error, OSError):
         name = f"{error.filename}: " if error.filename else ""
         return Failure(OF_ERRNO.get(error.errno or 0, "io"), f"{name}{error.strerror or error}",
-                       "free some space" if error.errno == errno.ENOSPC else "")
+                       "free some space" if error.errno in NO_SPACE else "")
     return error
 
 
@@ -118,6 +119,7 @@ def run(*words: str | Path, package: str = "qemu-utils") -> str:
         raise Failure("io", f"{words[0]} is not installed", f"install the package {package}") from error
     if done.returncode:
         said = " ".join(os.fsdecode(done.stderr).split())
-        raise Failure("io", f"{words[0]}: {said.removeprefix(f'{words[0]}: ')[-200:]}",
-                      "free some space" if said.endswith(os.strerror(errno.ENOSPC)) else "")
+        is_full = said.endswith(tuple(map(os.strerror, NO_SPACE)))
+        raise Failure("nospc" if is_full else "io", f"{words[0]}: {said.removeprefix(f'{words[0]}: ')[-200:]}",
+                      "free some space" if is_full else "")
     return os.fsdecode(done.stdout)
