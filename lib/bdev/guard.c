@@ -534,16 +534,18 @@ static enum csv_guard_outcome outcome_of(enum csv_err err)
 }
 
 /*
- * The quick check is one command.  tgt derives a LUN's name from its number, but a LUN that it maps anew has no keys.
+ * The quick check is one command if the name is unique.  tgt derives a name from the LUN's number.  A LUN that it maps
+ * anew has no keys, and one that gets another file differs only in its serial number.
  * Elsewhere the name decides, because another volume keeps its keys, and one of them may equal ours.
  */
 enum csv_err csv_guard_confirm_id(struct csv_scsi_port *port, const char *id, unsigned confirm, bool *needs_key)
 {
 	CSV_ASSERT(confirm != 0);
-	*needs_key = (confirm & CSV_CONFIRM_FULLY) || port->tgtd;
-	if (confirm & CSV_CONFIRM_FULLY)
-		return csv_lun_check_id(port, id);
-	return port->tgtd ? CSV_OK : csv_lun_check_name(port, id);
+	*needs_key = (confirm & CSV_CONFIRM_FULLY) || port->tgtd || csv_lun_has_local_name(id);
+	if (!*needs_key)
+		return csv_lun_check_name(port, id);
+	return port->tgtd && !(confirm & CSV_CONFIRM_FULLY) ? csv_lun_check_serial(port, id)
+							    : csv_lun_check_id(port, id);
 }
 
 /* TEST UNIT READY */

@@ -22,7 +22,7 @@ struct csv_scsi_port;
 #define CSV_GUARD_DROPS_FRAMES "the path to the target drops large frames; check the MTU of its ports"
 /* After so long without a request, the LUN is confirmed before the next (F9).  Two runs of tgtadm swap a LUN in 1.2 ms. */
 #define CSV_GUARD_IDLE_MS 250u
-#define CSV_GUARD_GAP_MS 1u /* the same with one command, on a mount's device */
+#define CSV_GUARD_GAP_MS 1u /* the same with the quick check, on a mount's device */
 #define CSV_GUARD_WINDOW_TRIPS 4u /* see struct csv_answers; this bounds the cost of the checks on a slow path */
 /* A request that has lost so many sessions or paths shows that they do not work, even if logins succeed. */
 #define CSV_GUARD_STUCK_LOSSES 2u

@@ -32,6 +32,10 @@ enum csv_err csv_lun_ask_id(struct csv_scsi_port *port, char id[CSV_LUN_ID_SIZE]
 enum csv_err csv_lun_check_id(struct csv_scsi_port *port, const char *id);
 /* The same with one command, which leaves out the serial number if `id` has a world-wide name. */
 enum csv_err csv_lun_check_name(struct csv_scsi_port *port, const char *id);
+/* The same, but it leaves out the name. */
+enum csv_err csv_lun_check_serial(struct csv_scsi_port *port, const char *id);
+/* Whether the name is only locally assigned (SPC-4 7.8.6.6.3), so that the next LUN may get the same. */
+bool csv_lun_has_local_name(const char *id);
 
 /*
  * What the LUN says that it is, asked now: its world-wide name, and its serial number if it has one, since the names that

@@ -77,6 +77,24 @@ enum csv_err csv_lun_check_id(struct csv_scsi_port *port, const char *id)
 	return strcmp(found, id) ? CSV_IDENTITY : CSV_OK;
 }
 
+bool csv_lun_has_local_name(const char *id)
+{
+	return !strncmp(id, "naa.3", 5);
+}
+
+enum csv_err csv_lun_check_serial(struct csv_scsi_port *port, const char *id)
+{
+	char found[CSV_LUN_ID_SIZE];
+	uint8_t page[PAGE_MAX] = { 0 };
+	size_t len;
+
+	snprintf(found, sizeof(found), "%.*s", (int)strcspn(id, " "), id);
+	TRY(read_page(port, SERIAL_PAGE, page, &len));
+	add_serial(page, len, found);
+	/* Only the other page tells whether any LUN has this number. */
+	return *id && strcmp(found, id) ? csv_lun_check_id(port, id) ?: CSV_IDENTITY : CSV_OK;
+}
+
 enum csv_err csv_lun_check_name(struct csv_scsi_port *port, const char *id)
 {
 	char name[CSV_LUN_ID_SIZE] = "";

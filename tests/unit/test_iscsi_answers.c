@@ -573,6 +573,30 @@ static void test_read_before_a_silent_swap_fails_the_mount(void **state)
 	assert_true(failed);
 }
 
+/* tgt's first name follows from the LUN's number, even if it has an ID of its own.  One command swaps its file. */
+/* Safety rules: F9 */
+static void test_short_check_tells_the_luns_of_tgt_apart(void **state)
+{
+	for (int has_id = 0; has_id <= 1; has_id++) {
+		struct csv_scsi_port port;
+		struct node n;
+		bool needs_key;
+
+		tgt_set(has_id ? "scsi_id=own,scsi_sn=ours" : "scsi_sn=ours");
+		node_open_at(&n, TGT_LUN, 0xa, PATH_MS);
+		n.dev->ops->set_guard(n.dev, NULL);
+		port = csv_scsi_port_of(n.dev);
+		port.tgtd = !has_id;
+		assert_int_equal(csv_guard_confirm_id(&port, n.dev->lun_id, CSV_CONFIRM_QUICKLY, &needs_key), CSV_OK);
+		assert_true(needs_key);
+		tgt_set("scsi_sn=other");
+		assert_int_equal(csv_guard_confirm_id(&port, n.dev->lun_id, CSV_CONFIRM_QUICKLY, &needs_key),
+				 CSV_IDENTITY);
+		tgt_set("scsi_sn=ours");
+		node_close(&n);
+	}
+}
+
 static int setup(void **state)
 {
 	if (!rig_possible)
@@ -613,6 +637,7 @@ int main(void)
 		WITH_PROXY(test_fua_refused),
 		WITH_PROXY(test_final_requests_end_after_a_check),
 		WITH_PROXY(test_read_before_a_silent_swap_fails_the_mount),
+		WITH_PROXY(test_short_check_tells_the_luns_of_tgt_apart),
 	};
 
 	return RIG_RUN(tests);

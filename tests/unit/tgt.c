@@ -100,6 +100,11 @@ void tgt_disguise(void)
 	assert_int_equal(run(ADM "--op update --mode logicalunit --tid 1 --lun 1 --params vendor_id=OTHER"), 0);
 }
 
+void tgt_set(const char *params)
+{
+	assert_int_equal(run(ADM "--op update --mode logicalunit --tid 1 --lun 1 --params %s", params), 0);
+}
+
 void tgt_replace(void)
 {
 	static unsigned serial;

@@ -15,6 +15,8 @@ bool tgt_enter(uint64_t image_size);
 void tgt_start(void);
 /* The LUN gives another vendor from here on: csvfs does not know tgtd by it, and treats it like any target. */
 void tgt_disguise(void);
+/* Changes the LUN's parameters, as tgtadm names them. */
+void tgt_set(const char *params);
 /* A LUN with another serial number and no keys takes the LUN's place.  tgt reports nothing. */
 void tgt_replace(void);
 /* Opens or closes a further portal at this port of 127.0.0.1.  Its connections outlive it. */
