@@ -59,6 +59,7 @@ struct csv_handle {
 	_Atomic bool unplaced;          /* the file is known to be no container, so a close reads no headers */
 	bool stores_tpm; /* its writes do not show that the guest runs */
 	bool direct; /* it is a direct disk's, so release 0.2.0 must refuse its row; under the table's lock */
+	bool has_table; /* the same for CSV_QUEUE_TABLE and release 0.3.0 */
 	enum csv_writer writer; /* found at the open, because a process that has been killed has no program */
 	bool loops; /* mount or losetup has opened it for a loop device */
 	bool fresh; /* it was opened on a small qcow2 image, whose header QEMU may be writing */
@@ -74,7 +75,7 @@ struct csv_handle {
 	VALUE(id) VALUE(ref.ino) VALUE(ref.gen) VALUE(flags) VALUE(writable) VALUE(view_node) VALUE(image) VALUE(pid) \
 	ARRAY(vm) VALUE(revoked) ARRAY(revoked_by) VALUE(shared) VALUE(shared_size) VALUE(counted) VALUE(uses) \
 	VALUE(idle) VALUE(writes) VALUE(bars_writers) VALUE(bars_ns) VALUE(base) VALUE(abandoned) VALUE(opened_by) \
-	VALUE(loops) VALUE(stores_tpm) VALUE(direct)
+	VALUE(loops) VALUE(stores_tpm) VALUE(direct) VALUE(has_table)
 
 /* The table writes a handle's row when it is added, and after each pass of a loop below. */
 struct csv_handle_row {

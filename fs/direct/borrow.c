@@ -7,6 +7,7 @@
 #include <sys/pidfd.h>
 #include <unistd.h>
 
+#include "fs/direct/mapping.h"
 #include "fs/lease/vm.h"
 #include "lib/base/try.h"
 
@@ -35,12 +36,29 @@ static enum csv_err borrow_region(int process, const struct csv_queue_region *re
 	return err;
 }
 
+static enum csv_err read_table(int process, const struct csv_queue_region *from, void *table, size_t size)
+{
+	bool whole;
+	int fd;
+
+	TRY(borrow(process, from->fd, &fd));
+	whole =
+	    from->size >= size && mapping_safe_size(fd) && pread(fd, table, size, (off_t)from->offset) == (ssize_t)size;
+	close(fd);
+	return whole ? CSV_OK : CSV_INVAL;
+}
+
 enum csv_err borrow_memory(int process, const struct csv_ioctl_queue *ask, struct guest *g)
 {
-	if (ask->nregions > CSV_QUEUE_REGIONS_MAX)
+	struct csv_queue_region table[CSV_QUEUE_TABLE_MAX];
+	bool has_table = ask->flags & CSV_QUEUE_TABLE;
+
+	if (ask->nregions > (has_table ? CSV_QUEUE_TABLE_MAX : CSV_QUEUE_REGIONS_MAX))
 		return CSV_INVAL;
+	if (has_table)
+		TRY(read_table(process, ask->region, table, ask->nregions * sizeof(*table)));
 	for (unsigned i = 0; i < ask->nregions; i++)
-		TRY(borrow_region(process, &ask->region[i], g, guest_add));
+		TRY(borrow_region(process, has_table ? &table[i] : &ask->region[i], g, guest_add));
 	return ask->log.size ? borrow_region(process, &ask->log, g, guest_add_log) : CSV_OK;
 }
 

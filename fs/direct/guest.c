@@ -1,60 +1,33 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "fs/direct/guest.h"
 
-#include <fcntl.h>
-#include <linux/magic.h>
-#include <sys/mman.h>
+#include <stdlib.h>
 #include <sys/param.h>
-#include <sys/stat.h>
-#include <sys/vfs.h>
-#include <unistd.h>
 
+#include "fs/direct/mapping.h"
 #include "lib/base/log.h"
 #include "lib/base/try.h"
 
-/* Touching a page beyond the end of a file, or a huge page that the host cannot supply, would end csvfs by SIGBUS. */
-static bool is_safe_to_map(int fd, uint64_t offset, uint64_t size)
-{
-	int seals = fcntl(fd, F_GET_SEALS);
-	struct statfs fs;
-	struct stat st;
-
-	return seals >= 0 && seals & F_SEAL_SHRINK && !fstatfs(fd, &fs) && fs.f_type == TMPFS_MAGIC &&
-	       !fstat(fd, &st) && size <= (uint64_t)st.st_size && offset <= (uint64_t)st.st_size - size;
-}
-
-static size_t into_page(uint64_t offset)
-{
-	return offset % (size_t)getpagesize();
-}
-
 static enum csv_err map(struct guest_region *to, const struct csv_queue_region *from, int fd)
 {
-	size_t before = into_page(from->offset);
+	struct mapping *mapping;
 	unsigned char *at;
 
-	if (!from->size || from->zero || from->address > UINT64_MAX - from->size ||
-	    !is_safe_to_map(fd, from->offset, from->size))
+	if (!from->size || from->zero || MAX(from->address, from->offset) > UINT64_MAX - from->size)
 		return CSV_INVAL;
-	at = mmap(NULL, before + from->size, PROT_READ | PROT_WRITE, MAP_SHARED, fd, (off_t)(from->offset - before));
-	if (at == MAP_FAILED)
-		return CSV_NOMEM;
-	madvise(at, before + from->size, MADV_DONTDUMP);
-	*to = (struct guest_region){ .address = from->address, .size = from->size, .at = at + before };
+	TRY(mapping_get(fd, from->offset + from->size, &mapping, &at));
+	*to = (struct guest_region){ from->address, from->size, at + from->offset, mapping };
 	return CSV_OK;
-}
-
-static void unmap(const struct guest_region *region)
-{
-	size_t before = into_page((uintptr_t)region->at);
-
-	if (region->at)
-		munmap(region->at - before, before + region->size);
 }
 
 enum csv_err guest_add(struct guest *g, const struct csv_queue_region *region, int fd)
 {
-	CSV_ASSERT(g->count < CSV_QUEUE_REGIONS_MAX && !g->log.at);
+	struct guest_region *grown = reallocarray(g->region, g->count + 1, sizeof(*grown));
+
+	CSV_ASSERT(!g->log.at);
+	if (!grown)
+		return CSV_NOMEM;
+	g->region = grown;
 	TRY(map(&g->region[g->count], region, fd));
 	g->count++;
 	return CSV_OK;
@@ -71,9 +44,11 @@ enum csv_err guest_add_log(struct guest *g, const struct csv_queue_region *log, 
 void guest_free(struct guest *g)
 {
 	while (g->count)
-		unmap(&g->region[--g->count]);
-	unmap(&g->log);
-	g->log.at = NULL;
+		mapping_put(g->region[--g->count].mapping);
+	if (g->log.at)
+		mapping_put(g->log.mapping);
+	free(g->region);
+	*g = (struct guest){ 0 };
 }
 
 void *guest_find(const struct guest *g, uint64_t address, uint64_t *len)
@@ -104,7 +79,8 @@ void guest_wrote(const struct guest *g, const void *at, size_t len)
 
 	if (!g->log.at || !len)
 		return;
-	while ((uintptr_t)at - (uintptr_t)r->at >= r->size) {
+	/* Two regions can share memory.  QEMU takes the log of either, but it covers only what lies in a region. */
+	while (len > r->size || (uintptr_t)at - (uintptr_t)r->at > r->size - len) {
 		r++;
 		CSV_ASSERT(r < g->region + g->count);
 	}

@@ -14,11 +14,12 @@
 struct guest_region {
 	uint64_t address, size;
 	unsigned char *at;
+	struct mapping *mapping;
 };
 
 /* Zero is a guest without memory. */
 struct guest {
-	struct guest_region region[CSV_QUEUE_REGIONS_MAX], log;
+	struct guest_region *region, log;
 	unsigned count;
 };
 

@@ -60,6 +60,7 @@ struct queue {
 	struct csv_list spare, ready, held;
 	unsigned taken, in_engine, served;
 	size_t writing;
+	enum csv_err stuck; /* why CSV_QUEUE_NO_WAIT ends the run */
 	bool sleeps, timed, stopped, interrupted, warned;
 	struct ring ring;
 };
@@ -84,7 +85,7 @@ static size_t writing_of(const struct request *req)
 
 static bool is_ending(const struct queue *q)
 {
-	return q->stopped || q->interrupted || q->ring.broken;
+	return q->stopped || q->interrupted || q->stuck || q->ring.broken;
 }
 
 static bool peek(void *arg)
@@ -163,8 +164,8 @@ static void answer(struct queue *q, struct request *req)
 }
 
 /*
- * QEMU cannot pause the guest for an error of ours, so the request waits instead.  A flush that has failed for another
- * reason than space or the lease reports lost writes (J4), which a second try would hide.
+ * QEMU does not see an error of ours, so the request waits, and the caller pauses the guest.  A flush that has failed
+ * for another reason than space or the lease reports lost writes (J4), which a second try would hide.
  */
 static bool must_wait(const struct request *req)
 {
@@ -189,6 +190,12 @@ static void hold(struct queue *q, struct request *req)
 	q->warned = true;
 	move(req, &q->held);
 	start_timer(q);
+	if (!(q->disk.flags & CSV_QUEUE_NO_WAIT))
+		return;
+	if (csv_fs_state(&q->m->fs) != CSV_OK)
+		q->stuck = CSV_ROFS;
+	else if (req->err == CSV_NOSPC)
+		q->stuck = CSV_NOSPC;
 }
 
 /* ---- in the engine ---- */
@@ -375,7 +382,7 @@ enum csv_err queue_run(struct queue *q)
 		csv_warn("a disk of %s has stopped until the guest resets it: %s", q->caller.handle->vm,
 			 q->ring.broken);
 	if (!err)
-		err = q->ring.broken ? CSV_PROTO : q->stopped ? CSV_OK : CSV_INTR;
+		err = q->ring.broken ? CSV_PROTO : q->stopped ? CSV_OK : q->stuck ?: CSV_INTR;
 	q->interrupted = q->sleeps = false;
 	pthread_mutex_unlock(&q->lock);
 	return err;

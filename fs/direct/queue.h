@@ -20,7 +20,10 @@ struct queue_caller {
 
 enum csv_err queue_open(struct csv_mount *m, const struct csv_ioctl_queue *ask, const struct queue_caller *caller,
 			struct queue **q);
-/* Serves until the caller's `stop` (OK), queue_interrupt() (INTR), or a broken ring (PROTO).  It can run again. */
+/*
+ * Serves until the caller's `stop` (OK), a broken ring (PROTO), CSV_QUEUE_NO_WAIT (NOSPC, ROFS), or queue_interrupt() (INTR).
+ * After the last it can run again.
+ */
 enum csv_err queue_run(struct queue *q);
 /* Any thread.  It ends the present run, or else the next one. */
 void queue_interrupt(struct queue *q);

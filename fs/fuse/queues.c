@@ -26,6 +26,7 @@ struct served {
 	fuse_req_t req;
 	struct fuse_slot *slot;
 	struct queue *queue;
+	int result;   /* of the ioctl */
 	bool ends;    /* its caller has a signal, or the mount has gone */
 	bool resting; /* for a reload; it does not count in m->ops */
 };
@@ -65,7 +66,7 @@ static void answer(struct served *s, enum csv_err err)
 	if (err)
 		fuse_reply_err(s->req, err == CSV_PROTO ? EPROTO : csv_err_errno(err));
 	else
-		fuse_reply_ioctl(s->req, 0, NULL, 0);
+		fuse_reply_ioctl(s->req, s->result, NULL, 0);
 	slot_put(s->slot);
 	free(s);
 	atomic_fetch_sub(&m->ops, 1);
@@ -124,6 +125,7 @@ static void start(struct served *s, struct csv_handle *h, const struct csv_ioctl
 
 void op_ioctl_queue(fuse_req_t req, struct csv_handle *h, const void *in, size_t in_size)
 {
+	const struct csv_ioctl_queue *ask = in;
 	struct served *s = NULL;
 	int error = ENOMEM;
 
@@ -139,12 +141,15 @@ void op_ioctl_queue(fuse_req_t req, struct csv_handle *h, const void *in, size_t
 	}
 	*s = (struct served){ .m = freq_mount(req), .req = req, .slot = rx_keep_slot() };
 	atomic_fetch_add(&s->m->ops, 1);
-	if (((const struct csv_ioctl_queue *)in)->nregions) {
-		start(s, h, in);
+	csv_handle_with(h, s->m->handles) {
+		h->direct = true;
+		h->has_table |= ask->nregions && ask->flags & CSV_QUEUE_TABLE;
+	}
+	if (ask->nregions) {
+		start(s, h, ask);
 		return;
 	}
-	csv_handle_with(h, s->m->handles)
-		h->direct = true;
+	s->result = (int)(ask->flags & CSV_QUEUE_FLAGS);
 	answer(s, CSV_OK);
 }
 

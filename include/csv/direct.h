@@ -8,12 +8,16 @@
 #include <sys/ioctl.h>
 
 #define CSV_QUEUE_REGIONS_MAX 8u
+#define CSV_QUEUE_TABLE_MAX 512u /* regions, with CSV_QUEUE_TABLE */
 #define CSV_QUEUE_SIZE_MAX 1024u
 
 #define CSV_QUEUE_EVENT_INDEX 1u   /* the driver has accepted VIRTIO_RING_F_EVENT_IDX */
 #define CSV_QUEUE_WRITE_THROUGH 2u /* it sends no flushes, so each write is durable when it completes */
 #define CSV_QUEUE_DISCARDS 4u	   /* it may free the file's space */
-#define CSV_QUEUE_FLAGS 7u
+/* Release 0.3.0 refuses the next two with EINVAL. */
+#define CSV_QUEUE_TABLE 8u	   /* region[0] holds `nregions` times struct csv_queue_region */
+#define CSV_QUEUE_NO_WAIT 16u	   /* the call ends if a request has to wait for a full or failed volume */
+#define CSV_QUEUE_FLAGS 31u
 
 /* A part of a memory file (memfd_create(2)) that is sealed against shrinking. */
 struct csv_queue_region {
@@ -41,11 +45,13 @@ static_assert(sizeof(struct csv_ioctl_queue) == 368, "same on both sides");
 
 /*
  * For root, on a file that is open for writing.  It serves the queue until `stop` or a signal (EINTR), also across a
- * crash or a reload of csvfs.  The ring then has no request in flight.  After any other error, those that the guest has
+ * crash or a reload of csvfs.  The ring then has no request in flight.  That also holds when CSV_QUEUE_NO_WAIT ends the
+ * call, with ENOSPC for a full volume and EROFS for a failed one.  After any other error, the requests that the guest has
  * made available must be abandoned.  EPROTO: the guest has broken the ring.
  *
  * With nregions 0, it only notes that the file is a direct disk.  Until the file is closed, the mount then cannot be
- * reloaded into a release without this ioctl, even while no queue runs.
+ * reloaded into a release without this ioctl, even while no queue runs.  That call returns those of `flags` that
+ * csvfs knows, or 0 in release 0.3.0.
  */
 #define CSV_IOC_QUEUE _IOW('C', 0x65, struct csv_ioctl_queue)
 

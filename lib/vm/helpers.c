@@ -36,17 +36,19 @@ void csv_disk_helpers_each(const char *run_dir, const char *vm,
 	csv_dir_each(record, "%s", folder) {
 		struct csv_disk_helper helper;
 		char *rest;
-		char lines[2][PATH_MAX] = { "", "" };
+		char lines[3][PATH_MAX] = { "", "", "" };
 		size_t n = 0;
 
 		if (*record.name == '.')
 			continue;
 		csv_line_each(l, "%s/%s", folder, record.name)
-			if (n < 2)
+			if (n < 3)
 				snprintf(lines[n++], PATH_MAX, "%.*s", (int)strcspn(l.text, "\n"), l.text);
 		if (!n)
 			continue;
 		helper.problem = lines[1];
+		helper.passes = strstr(lines[2], "passes");
+		helper.pauses = strstr(lines[2], "pause");
 		helper.pid = (pid_t)strtol(lines[0], &rest, 10);
 		helper.image = (int)strtol(rest, &rest, 10);
 		helper.disk = rest + (*rest == ' ');

@@ -3,11 +3,14 @@
 #ifndef CSV_VM_HELPERS_H
 #define CSV_VM_HELPERS_H
 
+#include <stdbool.h>
 #include <sys/types.h>
 
 struct csv_disk_helper {
 	const char *disk;    /* its name for messages */
 	const char *problem; /* a sentence on why the disk has stopped or cannot be flushed; empty: all is well */
+	bool passes;	     /* the disk can go on when the problem's cause is removed */
+	bool pauses;	     /* the guest is or will be paused for the problem */
 	pid_t pid;
 	int process; /* a pidfd; -1: the process has ended */
 	int image;   /* the number of its descriptor of the image */

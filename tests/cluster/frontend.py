@@ -24,7 +24,7 @@ OK, IOERR, UNSUPPORTED = 0, 1, 2
 NEXT, WRITABLE, INDIRECT = 1, 2, 4
 F_FLUSH, F_LOG, F_EVENT_INDEX = 1 << 9, 1 << 26, 1 << 29
 SET_FEATURES, SET_MEMORY, SET_LOG, SET_SIZE, SET_RINGS, SET_BASE, GET_BASE, SET_KICK, SET_CALL = 2, 5, 6, *range(8, 14)
-SET_CHANNEL, GET_CONFIG = 21, 24
+SET_CHANNEL, GET_CONFIG, ADD_REGION, REMOVE_REGION = 21, 24, 37, 38
 
 
 def memory_file(size, seals=fcntl.F_SEAL_SHRINK):
@@ -93,6 +93,10 @@ class Frontend:
 
     def stop(self):
         return struct.unpack("<II", self.send(GET_BASE, bytes(8)))[1]
+
+    def add_region(self, address, size, file, offset=0, mapped_at=None):
+        self.send(ADD_REGION, struct.pack("<8x4Q", address, size, mapped_at or MAPPED_AT + address, offset),
+                  [file.fileno()])
 
     def start_log(self, log):
         self.send(SET_LOG, struct.pack("<QQ", MEMORY // PAGE // 8, 0), [log.fileno()])

@@ -50,9 +50,9 @@ static void run(const uint8_t *data, size_t len)
 					      .capacity = CAPACITY,
 					      .flags = fuzz_u8(&in) & CSV_QUEUE_FLAGS,
 					      .size = SIZE };
-	struct guest g = { .region = { { 0, REGION, calloc(1, REGION) }, { REGION, REGION, calloc(1, REGION) } },
-			   .log = { 0, 1, calloc(1, 1) },
-			   .count = 2 };
+	struct guest_region regions[] = { { 0, REGION, calloc(1, REGION), NULL },
+					  { REGION, REGION, calloc(1, REGION), NULL } };
+	struct guest g = { .region = regions, .log = { 0, 1, calloc(1, 1), NULL }, .count = 2 };
 
 	for (unsigned i = 0; i < g.count; i++)
 		fuzz_take(&in, g.region[i].at, REGION);

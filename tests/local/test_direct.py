@@ -263,6 +263,13 @@ def test_an_interrupt_that_would_block_stalls_nothing(any_host):
     kept.umount()
 
 
+def test_an_unknown_message_gets_an_error(mnt):
+    with Frontend(make_disks(mnt)[0]) as guest:
+        for request in (25, 1000):  # QEMU sends the first if a guest writes to its disk's configuration.
+            assert guest.send(request, bytes(13), [guest.image.fileno()]) == struct.pack("<Q", 1)
+        assert guest.write(0, b"a" * PAGE) == OK and guest.read(0, PAGE) == b"a" * PAGE
+
+
 def test_random_messages(mnt):
     """Each is served, or ends the process with one line."""
     print("seed", SEED)
@@ -358,7 +365,9 @@ def test_a_write_waits_for_space(kept):
             assert guest.read(0, PAGE) == bytes(PAGE)
             disturb()
         base = guest.stop()
-        assert base == guest.offered - 1 and not guest.has_answer() and not guest.disconnect()
+        assert base == guest.offered - 1 and not guest.has_answer()
+        assert guest.disconnect() == (f"vm-launch: [disk 0] waits, because the volume of {str(raw)!r} is full; make"
+                                      f" space there, and resume the guest\n")
         guest.connect()
         guest.start(base)
         filler.unlink()

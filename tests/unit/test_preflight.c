@@ -265,6 +265,10 @@ static void test_storage(void **state)
 	assert_string_equal(text, "a.raw is parked");
 	json_array_clear(s.handles);
 	AGAINST(&s, "?volumes -disks ?snapshot");
+	s.p.needs.untouched = 8ull << 30;
+	AGAINST(&s, "?volumes -memory -disks ?snapshot");
+	s.p.needs.untouched = 7ull << 30;
+	AGAINST(&s, "?volumes -disks ?snapshot");
 	json_object_set_new(s.there, "memory_available", json("[\"1073741824\"]"));
 	AGAINST(&s, "?volumes -memory -disks ?snapshot");
 	clear(&s);

@@ -64,6 +64,7 @@ const struct csv_command csv_vm_commands[] = {
 			{ "uefi", 'u', NULL, "Boot with UEFI. The VM gets its own copy of this node's firmware." },
 			{ "secure-boot", 'S', NULL, "The same with Secure Boot and Microsoft's keys." },
 			{ "tpm", 'T', NULL, "Add a TPM 2.0. Each node that runs the VM needs swtpm." },
+			{ "direct", 'D', NULL, "Make all disks direct disks, which are faster. --import then makes a raw disk." },
 			{ "vnc", 'n', NULL, "Add a VNC display on a local socket that only root can use." },
 			{ "accel", 'a', "kvm|tcg", "Use KVM or emulation. The default is KVM if a test guest runs with it." },
 			{ "volume", 'v', "VOLUME", "Where to create the VM. The default is the volume of the first --disk, "
@@ -86,6 +87,8 @@ const struct csv_command csv_vm_commands[] = {
 			  "for each switch." },
 			{ "bridge", 'b', "BRIDGE", "Connect all other cards to this bridge." },
 			{ "map", 'm', "WINDOWS-PATH=PATH", "Say where a Windows folder or file is now. It can be repeated." },
+			{ "direct", 'D', NULL, "Make all disks direct disks, which are faster. The guest needs the virtio "
+			  "driver for them." },
 			{ "libvirt", 'l', NULL, "Define a libvirt domain on this node, and let its QEMU use the disks." },
 			{ "accel", 'a', "kvm|tcg", "Use KVM or emulation. The default is KVM if a test guest runs with it." },
 			{ "dry-run", 'n', NULL, "Show the plan, and change nothing." }),

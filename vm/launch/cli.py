@@ -94,9 +94,10 @@ def main(words: list[str], env: Mapping[str, str], programs: Path) -> int:
             incoming = check_uri(words[1] if len(words) == 2 else "")
             vm = definition.load(Path(words[0]), node, env.get("CSV_DEFINITION_SHA256"))
             exit_on_signals()
-            print(json.dumps(process.start(vm, node, incoming)))
+            started = process.start(vm, node, incoming)
             for warning in () if incoming else vm.warnings:
                 report(f"vm-launch: warning: {warning}")
+            print(json.dumps(started))
     except (LaunchError, OSError) as error:
         report(f"{'csvfs' if hook else 'vm-launch'}: {error}")
         return error.status if isinstance(error, LaunchError) else FAILED

@@ -321,4 +321,7 @@ def interpret(answer: Json, pid: int) -> Definition:
     if "serial" in parser:
         where = f"{path}: [serial]"
         definition.serial_log = matching(need(parser["serial"], "log", where), NAME, f"{where} log")
+    if definition.accel == "tcg" and any(disk.io == "direct" for disk in definition.disks):
+        definition.warnings.append("under emulation, a boot loader on a direct disk can hang, because QEMU may run old"
+                                   " code in place of what csvfs has read; use accel = kvm, or io = fuse")
     return definition

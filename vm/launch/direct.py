@@ -14,14 +14,15 @@ import socket
 import struct
 import subprocess
 import sys
-import threading
 from dataclasses import asdict
 from pathlib import Path
 
 from . import helpers
 from .files import File
+from .guest_memory import ProtocolError
 from .node import Node
-from .vhost import LIBC, Backend, Disk, ProtocolError
+from .trouble import Trouble
+from .vhost import LIBC, Backend, Disk
 
 SYS_PIDFD_GETFD = 438
 IN_MODIFY = 0x02  # inotify(7)
@@ -101,18 +102,10 @@ def is_incoming(qemu: int) -> bool:
 
 def serve(peer: socket.socket, qemu: int, image: int, disk: Disk, record: int | None) -> bool:
     """Returns when QEMU has ended, and says whether all writes are flushed. A resize shows as a change of the file."""
-    def report(problem: str) -> None:
-        if record is not None:
-            with reporting, contextlib.suppress(OSError):
-                helpers.note_problem(record, problem)
-        if problem:
-            print(f"vm-launch: {problem}", file=sys.stderr, flush=True)
-
-    reporting = threading.Lock()
     changes = LIBC.inotify_init1(os.O_CLOEXEC)
     if LIBC.inotify_add_watch(changes, f"/proc/self/fd/{image}".encode(), IN_MODIFY) < 0:
         raise OSError(ctypes.get_errno(), "cannot watch the size of the file; raise fs.inotify.max_user_instances")
-    backend = Backend(peer, image, disk, is_incoming(qemu), report)
+    backend = Backend(peer, qemu, image, disk, is_incoming(qemu), Trouble(record, disk.domain))
     while True:
         if not select.select([peer], [], [], SETTLE_S)[0]:
             backend.start_queues()

@@ -3,7 +3,7 @@
 
 Each process has a file in RUN_DIR/vm/NAME.direct, and holds its flock for as long as it lives. The first line has
 the pid, the number of the process's descriptor of the image, and the disk's name for messages. A second line says why
-the disk has stopped, or could not be flushed. A third says that the disk was flushed and usable when QEMU ended.
+the disk has stopped, or could not be flushed. A third has the marks below.
 """
 import contextlib
 import fcntl
@@ -17,7 +17,9 @@ from typing import IO
 from .node import Node
 
 END_S = 10.0  # how long the end of a VM waits for a process whose volume does not answer
-FLUSHED = "flushed"
+FLUSHED = "flushed"  # The disk was flushed and usable when QEMU ended.
+PAUSE, PAUSED = "pause", "paused"  # The guest is to be paused for the problem, or its rings have stopped since.
+PASSES = "passes"  # The disk can go on when the cause is removed.
 
 
 @dataclass
@@ -98,10 +100,15 @@ def await_end(vm: str, node: Node) -> None:
     take_ended(helpers)
 
 
+def marks(vm: str, node: Node) -> list[list[str]]:
+    """Of each disk."""
+    return [" ".join(record.read_text().split("\n")[2:]).split() for record in node.run_file(vm, "direct").glob("*")]
+
+
 def flushed(vm: str, node: Node) -> list[bool]:
     """For each disk that a QEMU had before it ended: whether it is known to have all of its guest's writes."""
     await_end(vm, node)
-    return [record.read_text().split("\n")[2:] == [FLUSHED] for record in node.run_file(vm, "direct").glob("*")]
+    return [each == [FLUSHED] for each in marks(vm, node)]
 
 
 def finish(vm: str, node: Node) -> None:

@@ -13,22 +13,23 @@ import os
 import socket
 import struct
 import threading
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import IntEnum
 
-from .headers import (IOC_QUEUE, QUEUE_BYTES, QUEUE_DISCARDS, QUEUE_EVENT_INDEX, QUEUE_REGIONS_MAX, QUEUE_WRITE_THROUGH,
-                      XATTR_GUEST_SIZE)
+from .guest_memory import FROM_QEMU, REGION, Descriptor, Memory, ProtocolError, Region
+from .headers import (IOC_QUEUE, QUEUE_BYTES, QUEUE_DISCARDS, QUEUE_EVENT_INDEX, QUEUE_NO_WAIT, QUEUE_REGIONS_MAX,
+                      QUEUE_TABLE, QUEUE_TABLE_MAX, QUEUE_WRITE_THROUGH, XATTR_GUEST_SIZE)
+from .trouble import Trouble
 
 LIBC = ctypes.CDLL(None, use_errno=True)
 SECTOR, SEGMENTS_MAX, ZERO_SECTORS_MAX = 512, 126, 1 << 21
-REGION, QUEUE = struct.Struct("<QQQi4x"), struct.Struct("<QQQQiiiI20sIII")
+QUEUE = struct.Struct("<QQQQiiiI20sIII")
 assert (QUEUE_REGIONS_MAX + 1) * REGION.size + QUEUE.size == QUEUE_BYTES
 
 HEADER, PAYLOAD_MAX = struct.Struct("<III"), 4096
 VERSION, REPLY, NEEDS_REPLY = 1, 4, 8
-FILE_KINDS = ("/memfd:", "anon_inode:[eventfd]", "socket:")
 NO_DESCRIPTOR = 1 << 8
+EVENTFD = "anon_inode:[eventfd]"
 CONFIG_HAS_CHANGED = 2  # our only message
 
 SEG_MAX, BLK_SIZE, FLUSH, TOPOLOGY, MQ, DISCARD, WRITE_ZEROES = (1 << bit for bit in (2, 6, 9, 10, 12, 13, 14))
@@ -36,6 +37,12 @@ LOG_ALL, INDIRECT, EVENT_INDEX, PROTOCOL, VERSION_1 = (1 << bit for bit in (26, 
 FEATURES = (SEG_MAX | BLK_SIZE | FLUSH | TOPOLOGY | MQ | WRITE_ZEROES | LOG_ALL | INDIRECT | EVENT_INDEX | PROTOCOL
             | VERSION_1)
 PROTOCOL_FEATURES = sum(1 << bit for bit in (0, 1, 3, 5, 9))  # MQ, LOG_SHMFD, REPLY_ACK, BACKEND_REQ, CONFIG
+MEM_SLOTS = 1 << 15
+
+STUCK = {errno.ENOSPC: "waits, because the volume of {!a} is full; make space there, and resume the guest",
+         errno.EROFS: "has stopped, because the volume of {!a} is fenced or has failed; stop the VM by force, and start"
+                      " it on another node"}
+UNSHARED = "the guest uses memory that csvfs cannot share; restart the VM without the memory that was added"
 
 
 class Request(IntEnum):
@@ -58,10 +65,9 @@ class Request(IntEnum):
     SET_VRING_ENABLE = 18
     SET_BACKEND_REQ_FD = 21
     GET_CONFIG = 24
-
-
-class ProtocolError(Exception):
-    pass
+    GET_MAX_MEM_SLOTS = 36
+    ADD_MEM_REG = 37
+    REM_MEM_REG = 38
 
 
 def explain(error: OSError) -> str:
@@ -75,7 +81,7 @@ def explain(error: OSError) -> str:
 
 @dataclass
 class Disk:
-    """What the guest is told. limit: its size in bytes, or None for that of the file."""
+    """What the guest is told. limit: its size in bytes, or None for that of the file. domain: libvirt's UUID."""
     name: str
     queues: int = 1
     limit: int | None = None
@@ -83,16 +89,13 @@ class Disk:
     serial: str = ""
     sector_size: int = SECTOR
     physical_sector_size: int = SECTOR
+    domain: str = ""
 
 
-class Descriptor:
-    """It is closed with its last reference."""
-
-    def __init__(self, number: int) -> None:
-        self.number = number
-
-    def __del__(self) -> None:
-        os.close(self.number)
+def only(files: list[Descriptor], kind: str) -> Descriptor:
+    if len(files) != 1 or not files[0].is_a(kind):
+        raise ValueError(kind)
+    return files[0]
 
 
 def new_eventfd() -> Descriptor:
@@ -100,19 +103,6 @@ def new_eventfd() -> Descriptor:
     if number < 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     return Descriptor(number)
-
-
-@dataclass
-class Region:
-    """address: in the guest; mapped_at: in QEMU."""
-    address: int
-    size: int
-    mapped_at: int
-    offset: int
-    file: Descriptor
-
-    def pack(self) -> bytes:
-        return REGION.pack(self.address, self.size, self.offset, self.file.number)
 
 
 @dataclass
@@ -124,73 +114,78 @@ class Queue:
     kick: Descriptor | None = None
     call: Descriptor = field(default_factory=new_eventfd)  # A driver that polls has none.
     failed: bool = False
+    stuck: bool = False  # a request has had to wait for the volume
     thread: threading.Thread | None = None
     abandoned: int = 0
     stop: Descriptor = field(default_factory=new_eventfd)
 
 
 class Backend:
-    """image: a descriptor of the disk on csvfs, for writing. incoming: the guest has run in another QEMU.
+    """image: a descriptor of the disk on csvfs, for writing. incoming: the guest has run in another QEMU."""
 
-    Any thread may call `report` with the disk's problem, or with an empty text if it has none.
-    """
-
-    def __init__(self, peer: socket.socket, image: int, disk: Disk, incoming: bool,
-                 report: Callable[[str], None]) -> None:
-        self.peer, self.image, self.disk, self.report = peer, image, disk, report
+    def __init__(self, peer: socket.socket, qemu: int, image: int, disk: Disk, incoming: bool,
+                 trouble: Trouble) -> None:
+        self.peer, self.image, self.disk, self.trouble = peer, image, disk, trouble
         self.features = 0
         self.flushed = True  # no queue has run since the last flush
-        self.regions: list[Region] = []
+        self.memory, self.memory_changes = Memory(qemu), False
         self.log: Region | None = None
         self.queues = [Queue() for _ in range(disk.queues)]
         self.channel: Descriptor | None = None
         self.capacity = self.told = self.measure()
         self.noted = self.read_note()
         self.inherited = self.noted if incoming and self.noted < self.capacity else 0
-        fcntl.ioctl(image, IOC_QUEUE, bytes(QUEUE_BYTES))  # This tells csvfs that queues will come.
+        # This also tells csvfs that queues will come.
+        question = QUEUE.pack(*[0] * 7, QUEUE_TABLE, b"", 0, 0, 0).rjust(QUEUE_BYTES, b"\0")
+        self.has_slots = bool(fcntl.ioctl(image, IOC_QUEUE, bytearray(question)))
 
     # ---- the queues ----
 
-    def region_of(self, at: int) -> Region:
-        for region in self.regions:
-            if 0 <= at - region.mapped_at < region.size:
-                return region
-        raise ProtocolError("a ring lies outside the guest's memory")
-
-    def index_of(self, ring: int) -> int:
-        region = self.region_of(ring)
-        return int.from_bytes(os.pread(region.file.number, 2, region.offset + ring - region.mapped_at + 2), "little")
-
-    def describe(self, queue: Queue) -> bytes:
+    def describe(self, queue: Queue, flags: int) -> bytes:
         assert queue.kick
-        descriptors, used, available = (at - self.region_of(at).mapped_at + self.region_of(at).address
-                                        for at in queue.rings)
-        flags = (QUEUE_EVENT_INDEX * bool(self.features & EVENT_INDEX) | QUEUE_DISCARDS * self.disk.discards
-                 | QUEUE_WRITE_THROUGH * (not self.features & FLUSH))
+        descriptors, used, available = map(self.memory.address_of, queue.rings)
+        regions, table = self.memory.describe()
+        flags |= (table | QUEUE_EVENT_INDEX * bool(self.features & EVENT_INDEX) | QUEUE_DISCARDS * self.disk.discards
+                  | QUEUE_WRITE_THROUGH * (not self.features & FLUSH))
         log = self.log.pack() if self.log and self.features & LOG_ALL else bytes(REGION.size)
-        return (b"".join(map(Region.pack, self.regions)).ljust(QUEUE_REGIONS_MAX * REGION.size, b"\0") + log
-                + QUEUE.pack(descriptors, available, used, self.capacity, queue.kick.number, queue.call.number,
-                             queue.stop.number, flags, self.disk.serial.encode(), len(self.regions), queue.abandoned,
-                             queue.size))
+        return regions + log + QUEUE.pack(descriptors, available, used, self.capacity, queue.kick.number,
+                                          queue.call.number, queue.stop.number, flags, self.disk.serial.encode(),
+                                          len(self.memory.regions), queue.abandoned, queue.size)
 
-    def run(self, queue: Queue, description: bytes) -> None:
+    def serve(self, description: bytes) -> None:
+        while True:
+            with contextlib.suppress(InterruptedError):
+                fcntl.ioctl(self.image, IOC_QUEUE, description)
+                return
+
+    def run(self, queue: Queue, until_stuck: bytes, until_stopped: bytes) -> None:
+        """Once a request has to wait, the queue goes on until the guest is paused (D4)."""
         try:
-            while True:
-                with contextlib.suppress(InterruptedError):
-                    fcntl.ioctl(self.image, IOC_QUEUE, description)
-                    return
+            try:
+                return self.serve(until_stuck)
+            except OSError as error:
+                if error.errno in STUCK:
+                    queue.stuck = True
+                    why = STUCK[error.errno].format(os.readlink(f"/proc/self/fd/{self.image}"))
+                    self.trouble.report(f"{self.disk.name} {why}", pause=True, passes=error.errno == errno.ENOSPC)
+                elif error.errno != errno.EINVAL:  # That is the answer of release 0.3.0, also after a rollback.
+                    raise
+            self.serve(until_stopped)
         except OSError as error:
             queue.failed = True
-            self.report(f"{self.disk.name} has stopped: {explain(error)}")
+            is_guests = error.errno == errno.EPROTO and not self.memory.unshared
+            why = UNSHARED if error.errno == errno.EPROTO and not is_guests else explain(error)
+            self.trouble.report(f"{self.disk.name} has stopped: {why}", pause=not is_guests)
 
     def start_queues(self) -> None:
         """QEMU starts the rings of a guest that reboots during a migration before it sends the log."""
-        if self.features & LOG_ALL and not self.log:
+        if self.memory_changes or self.features & LOG_ALL and not self.log:
             return
         for queue in self.queues:
             if queue.kick and not queue.thread and not queue.failed:
-                queue.abandoned = (queue.base - self.index_of(queue.rings[1])) % 65536
-                queue.thread = threading.Thread(target=self.run, args=(queue, self.describe(queue)), daemon=True)
+                queue.abandoned = (queue.base - self.memory.index_of(queue.rings[1])) % 65536
+                queue.thread = threading.Thread(target=self.run, daemon=True, args=(
+                    queue, self.describe(queue, QUEUE_NO_WAIT), self.describe(queue, 0)))
                 self.flushed = False
                 queue.thread.start()
                 self.announce_size()
@@ -205,8 +200,8 @@ class Backend:
                 queue.thread.join()
                 queue.thread = None
                 os.read(queue.stop.number, 8)
-                queue.base = (self.index_of(queue.rings[2]) if queue.failed else
-                              (self.index_of(queue.rings[1]) + queue.abandoned) % 65536)
+                queue.base = (self.memory.index_of(queue.rings[2]) if queue.failed else
+                              (self.memory.index_of(queue.rings[1]) + queue.abandoned) % 65536)
 
     def flush(self) -> None:
         """Makes the writes of a guest that stops durable, as QEMU does for its own disks.
@@ -217,18 +212,24 @@ class Backend:
             os.fdatasync(self.image)
             self.flushed = True
         except OSError as error:
-            self.report(f"cannot flush {self.disk.name}: {explain(error)}")
+            if not self.trouble.pauses:  # That reason says more.
+                self.trouble.report(f"cannot flush {self.disk.name}: {explain(error)}")
 
     # ---- the size ----
 
     def measure(self) -> int:
         return -(-(self.disk.limit or os.fstat(self.image).st_size) // SECTOR) * SECTOR
 
+    def notify_qemu(self) -> bool:
+        """Makes it read the configuration. It ignores this while its rings are stopped."""
+        with contextlib.suppress(OSError):
+            return bool(self.channel and os.write(self.channel.number, HEADER.pack(CONFIG_HAS_CHANGED, VERSION, 0)))
+        return False
+
     def announce_size(self) -> None:
-        """QEMU ignores this while its guest is paused, so each start repeats it."""
-        if self.channel and self.told != self.capacity:
-            with contextlib.suppress(OSError):
-                os.write(self.channel.number, HEADER.pack(CONFIG_HAS_CHANGED, VERSION, 0))
+        """Each start repeats it, because the guest may have been paused."""
+        if self.told != self.capacity:
+            self.notify_qemu()
 
     def read_note(self) -> int:
         try:
@@ -279,30 +280,39 @@ class Backend:
             case Request.SET_VRING_ADDR:
                 queue.rings = struct.unpack_from("<QQQ", payload, 8)
             case Request.SET_VRING_BASE:
-                queue.base, queue.failed = number % 65536, False
-                if not any(each.failed for each in self.queues):
-                    self.report("")
+                queue.base, queue.failed, queue.stuck = number % 65536, False, False
+                if not any(each.failed or each.stuck for each in self.queues):
+                    self.trouble.report("")
             case Request.SET_VRING_KICK:
-                queue.kick = files[0]
+                queue.kick = only(files, EVENTFD)
             case Request.SET_VRING_CALL:
-                queue.call = new_eventfd() if index & NO_DESCRIPTOR else files[0]
+                queue.call = new_eventfd() if index & NO_DESCRIPTOR else only(files, EVENTFD)
             case Request.GET_VRING_BASE:
                 queue.kick = None
                 if not any(each.kick for each in self.queues):
                     self.log = None  # QEMU frees it with the last ring
+                    self.trouble.note_rings_stopped()
                     self.flush()
                 return struct.pack("<II", index, queue.base)
         return None
 
-    def set_memory(self, payload: bytes, files: list[Descriptor]) -> None:
-        count, = struct.unpack_from("<I", payload)
-        if count != len(files):
-            raise ProtocolError("the table of memory does not match its descriptors")
+    def set_memory(self, request: Request, payload: bytes, files: list[Descriptor]) -> None:
+        """QEMU changes a region by removing it and adding its parts, and does not say when it has finished.
+
+        It answers a notice of a changed configuration only then, so the queues wait for that or any other message.
+        """
         self.stop(*self.queues)
-        self.regions = []
-        for number, file in enumerate(files):
-            address, size, mapped_at, offset = struct.unpack_from("<QQQQ", payload, 8 + 32 * number)
-            self.regions.append(Region(address, size, mapped_at, offset, file))
+        if request == Request.ADD_MEM_REG:
+            self.memory.add(payload[8:], files[0])
+        elif request == Request.REM_MEM_REG:
+            self.memory.remove(payload[8:])
+            self.memory_changes = self.memory_changes or self.notify_qemu()
+        elif struct.unpack_from("<I", payload)[0] != len(files):
+            raise ProtocolError("the table of memory does not match its descriptors")
+        else:
+            self.memory = Memory(self.memory.qemu)
+            for number, file in enumerate(files):
+                self.memory.add(payload[8 + FROM_QEMU.size * number:], file)
 
     def handle(self, request: Request, payload: bytes, files: list[Descriptor]) -> bytes | None:
         """Returns the reply, if the request has one."""
@@ -310,7 +320,9 @@ class Backend:
             case Request.GET_FEATURES:
                 return struct.pack("<Q", FEATURES | DISCARD * self.disk.discards)
             case Request.GET_PROTOCOL_FEATURES:
-                return struct.pack("<Q", PROTOCOL_FEATURES)
+                return struct.pack("<Q", PROTOCOL_FEATURES | MEM_SLOTS * self.has_slots)
+            case Request.GET_MAX_MEM_SLOTS:
+                return struct.pack("<Q", QUEUE_TABLE_MAX)
             case Request.GET_QUEUE_NUM:
                 return struct.pack("<Q", len(self.queues))
             case Request.GET_CONFIG:
@@ -319,15 +331,15 @@ class Backend:
             case Request.SET_FEATURES:
                 self.stop(*self.queues)
                 self.features, = struct.unpack_from("<Q", payload)
-            case Request.SET_MEM_TABLE:
-                self.set_memory(payload, files)
+            case Request.SET_MEM_TABLE | Request.ADD_MEM_REG | Request.REM_MEM_REG:
+                self.set_memory(request, payload, files)
             case Request.SET_LOG_BASE:
                 size, offset = struct.unpack_from("<QQ", payload)
                 self.stop(*self.queues)
-                self.log = Region(0, size, 0, offset, files[0]) if size else None
+                self.log = Region(0, size, 0, offset, only(files, "/memfd:")) if size else None
                 return struct.pack("<Q", 0)
             case Request.SET_BACKEND_REQ_FD:
-                self.channel = files[0]
+                self.channel = only(files, "socket:")
                 os.set_blocking(self.channel.number, False)
             case (Request.SET_VRING_NUM | Request.SET_VRING_ADDR | Request.SET_VRING_BASE | Request.GET_VRING_BASE
                   | Request.SET_VRING_KICK | Request.SET_VRING_CALL):
@@ -342,16 +354,17 @@ class Backend:
         if len(header) < HEADER.size:
             return False
         request, flags, size = HEADER.unpack(header)
-        # csvfs must never get a file of its own mount: closing that could wait for csvfs itself.
-        if size > PAYLOAD_MAX or not all(os.readlink(f"/proc/self/fd/{file.number}").startswith(FILE_KINDS)
-                                         for file in files):
-            raise ProtocolError(f"message {request} is too long, or has a file that is neither a memfd nor an eventfd")
+        if size > PAYLOAD_MAX:
+            raise ProtocolError(f"message {request} is too long")
+        payload = self.peer.recv(size, socket.MSG_WAITALL) if size else b""
+        self.memory_changes &= request in (Request.ADD_MEM_REG, Request.REM_MEM_REG)
+        is_known = request in list(Request)
         try:
-            reply = self.handle(Request(request), self.peer.recv(size, socket.MSG_WAITALL) if size else b"", files)
+            reply = self.handle(Request(request), payload, files) if is_known else None
         except (ValueError, IndexError, struct.error) as error:
             raise ProtocolError(f"message {request} is not valid") from error
         if reply is None and flags & NEEDS_REPLY:
-            reply = struct.pack("<Q", 0)
+            reply = struct.pack("<Q", not is_known)
         if reply is not None:
             self.peer.sendall(HEADER.pack(request, VERSION | REPLY, len(reply)) + reply)
         return True

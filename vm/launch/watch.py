@@ -225,6 +225,13 @@ class Watcher:
             if waits:
                 self.monitor.execute("quit")
 
+    def pause_for_disks(self) -> None:
+        """See trouble.py."""
+        with contextlib.suppress(FileNotFoundError, LaunchError):
+            if (self.helpers and any(helpers.PAUSE in marks for marks in helpers.marks(self.definition.name, self.node))
+                    and self.monitor.execute("query-status")["running"]):
+                self.monitor.execute("stop")
+
     def check_arrival(self) -> None:
         """The commit waits until QEMU locks the images. QEMU 10 does not do that for a guest that arrives paused."""
         status = self.monitor.execute("query-status")["status"]
@@ -238,6 +245,7 @@ class Watcher:
         failed = False
         while True:
             self.check_helpers()
+            self.pause_for_disks()
             changed = self.wait()
             if not self.has_guest:
                 self.check_arrival()

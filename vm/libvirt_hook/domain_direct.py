@@ -31,6 +31,24 @@ def is_ours(address: str) -> bool:
     return Path(address).parent == SOCKETS and len(os.fsencode(address)) <= PATH_MAX
 
 
+def check_memory(xml: ElementTree.Element) -> None:
+    """The guest can put a request's data into any of its memory, and csvfs has to reach it there."""
+    def is_shared(access: str | None) -> bool:
+        return access == "shared" if access else xml.find("memoryBacking/access[@mode='shared']") is not None
+
+    cells, modules = xml.findall("cpu/numa/cell"), xml.findall("devices/memory")
+    faults = {
+        "is not in a memfd": xml.find("memoryBacking/source[@type='memfd']") is None,
+        "is private": not all(map(is_shared, [*([cell.get("memAccess") for cell in cells] or [None]),
+                                              *(module.get("access") for module in modules)])),
+        "has huge pages": any(xml.find(path) is not None
+                              for path in ("memoryBacking/hugepages", "devices/memory/source/pagesize")),
+        "lies in a file": any(module.get("model") not in ("dimm", "virtio-mem") for module in modules)}
+    for fault in (fault for fault, applies in faults.items() if applies):
+        raise LaunchError(f"a direct disk cannot use the domain's memory, because some of it {fault}. All of it needs"
+                          f" <source type='memfd'/> and <access mode='shared'/> in <memoryBacking>")
+
+
 def check(xml: ElementTree.Element) -> list[tuple[str, File, ElementTree.Element]]:
     """Returns the socket, the image and the <disk> of each."""
     leases, found = domain.direct_leases(xml), []
@@ -57,6 +75,8 @@ def check(xml: ElementTree.Element) -> list[tuple[str, File, ElementTree.Element
             raise LaunchError(f"{path!a} cannot be a direct disk; use a raw image or a view on a csvfs volume")
         images.check_direct(file)
         found.append((address, file, matching[0]))
+    if found:
+        check_memory(xml)
     return found
 
 
@@ -102,7 +122,7 @@ def start(vm: str, xml: ElementTree.Element, node: Node) -> None:
             listener.listen()
             direct.start(vm, node, 0, listener, file, vhost.Disk(
                 f"the disk {file.path.name!a}", queues or int(xml.findtext("vcpu", "1")),
-                sector_size=sector_size(file.path, node)), owner.fileno())
+                sector_size=sector_size(file.path, node), domain=xml.findtext("uuid", "")), owner.fileno())
 
 
 def finish(vm: str, xml: ElementTree.Element, node: Node) -> None:

@@ -17,9 +17,12 @@ from test_libvirt_faults import memory_filler, migrate_with, with_arguments
 from test_vm_copies import same
 from virthost import domain_xml, with_direct_disks
 from vm import linux, paths
-from vmcommands import BUSY, VMS, csvadm, refused, run
+from vmcommands import BUSY, VMS, csvadm, health, refused, run
 
 pytestmark = pytest.mark.qemu
+SLOTS = ("<maxMemory slots='16' unit='GiB'>4</maxMemory>"
+         "<cpu><numa><cell id='0' cpus='0' memory='32' unit='MiB'/></numa></cpu>")
+DIMM = "<memory model='dimm'><target><size unit='MiB'>2</size><node>0</node></target></memory>"
 
 
 @pytest.fixture
@@ -147,10 +150,13 @@ def test_linux_sees_its_disks_grow(hosts, web1, place):  # noqa: F811
 def test_mistakes_backups_and_saved_memory(hosts, web1, place, tmp_path):  # noqa: F811
     host, node = hosts[0], hosts[0].node
     csvadm(node, "vhd", "create", f"{place}/a.vhdx", "--size", "8M", "--type", "dynamic")
+    private = DIMM.replace("'dimm'", "'dimm' access='private'")
     for old, new, text in ((">csvfs</lockspace>", ">other</lockspace>", "no <lease> names"),
                            ("/run/csvfs/direct", "/run", "a short name in /run/csvfs/direct"),
                            ("disk0.raw", "none.raw", "does not exist"),
                            (str(web1.disk), "/etc/passwd", "cannot be a direct disk"),
+                           ("<source type='memfd'/>", "", "is not in a memfd"),
+                           ("</devices>", f"{private}</devices>{SLOTS}", "is private"),
                            ("disk0.raw", "a.vhdx", "Append @raw")):
         web1.xml.write_text(web1.text.replace(old, new))
         assert text in host.virsh("create", web1.xml, check=False).stderr
@@ -168,6 +174,35 @@ def test_mistakes_backups_and_saved_memory(hosts, web1, place, tmp_path):  # noq
     host.virsh("start", "web1")
     web1.goes_on()
     assert "\nE" not in web1.log.read_text()
+
+
+# Safety rules: D4
+def test_it_takes_many_dimms_and_pauses_on_a_full_volume(hosts, web1, place, tmp_path):  # noqa: F811
+    host, node = hosts[0], hosts[0].node
+    web1.xml.write_text(web1.text.replace("</features>", f"</features>{SLOTS}"))
+    (tmp_path / "dimm.xml").write_text(DIMM)
+    host.virsh("define", web1.xml)
+    host.virsh("start", "web1")
+    web1.goes_on()
+    for _ in range(10):
+        host.virsh("attach-device", "web1", tmp_path / "dimm.xml", "--live")
+    host.virsh("managedsave", "web1")
+    host.virsh("start", "web1")
+    web1.goes_on()
+    host.virsh("suspend", "web1")
+    csvadm(node, "vm", "checkpoint", "create", "web1", "shares-all-blocks")
+    try:
+        node.run(["sh", "-c", f"cd {place}; for size in 1G 64M 4M 256K 4K; do"
+                              " while fallocate -o $(stat -c %s filler || echo 0) -l $size filler; do :; done; done"])
+        host.virsh("resume", "web1")
+        wait_until("the pause", lambda: host.state("web1") == "paused")
+        assert health(node)[:2] == ("io-error", "waiting")
+    finally:
+        node.run(["rm", f"{place}/filler"])
+    wait_until("the space", lambda: not node.run(["fallocate", "-l", "64M", f"{place}/room"], check=False).returncode)
+    host.virsh("resume", "web1")
+    web1.goes_on()
+    check_records(web1)
 
 
 def test_an_image_is_one_disk_of_its_domain(hosts, web1):  # noqa: F811

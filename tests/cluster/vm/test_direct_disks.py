@@ -22,7 +22,7 @@ from test_keeper import restart
 from test_migrate import Held, goes_on, hooks, last_handoff, last_words, launch, qemus, records  # noqa: F401
 from test_same_disks import Web1
 from test_vm_copies import numbers, same
-from vm import linux, paths, qmp
+from vm import bootsector, linux, paths, qmp
 from vmcommands import BUSY, FENCED, INVALID, KEPT, TIMED_OUT, assemble, csvadm, health, refused, run
 from vmcommands import nodes  # noqa: F401
 
@@ -105,6 +105,7 @@ def test_reads_and_flushes_wait_for_the_commit(cluster, place, kind):
     assert (first + rest).strip().splitlines() == ["(3, 0)", "[(1, 0), (2, 0)] b'last'"]
 
 
+# Safety rules: D4
 def test_checkpoints_backups_and_refusals(web1, place, tmp_path, disks):  # noqa: F811
     n1, vm = web1.node, f"{place}/web1.ini"
     for disk, text in (("os.qcow2" + DIRECT + "\nformat = qcow2", "qcow2 image cannot"),
@@ -131,15 +132,33 @@ def test_checkpoints_backups_and_refusals(web1, place, tmp_path, disks):  # noqa
         web1.shell("for size in 1G 64M 4M 256K 4K; do"
                    " while fallocate -o $(stat -c %s filler || echo 0) -l $size filler; do :; done; done")
         web1.execute("cont")
-        said = wait_until("the warning", lambda: run(n1, 0, "vm", "show", "web1").stderr)
-        assert re.search(r"disk0.raw waits.*volume vol1 has .* free", said) and "a.raw" not in said
-        assert health(n1) == ("running", "waiting", {"direct-disk": "error"})
-        assert "disk0.raw waits" in refused(n1, TIMED_OUT, "vm", "stop", "web1", "--timeout", "0")
+        for _ in range(2):
+            wait_until("the pause", lambda: csvadm(n1, "vm", "show", "web1")["guest"] == "io-error")
+            said = run(n1, 0, "vm", "show", "web1").stderr
+            assert re.search(r"waits, because the volume of .*disk0.raw' is full", said) and "a.raw" not in said
+            assert health(n1) == ("io-error", "waiting", {"guest": "error", "direct-disk": "error"})
+            assert "cannot shut down" in refused(n1, BUSY, "vm", "stop", "web1", "--timeout", "0")
+            assert "paused again" in refused(n1, BUSY, "vm", "resume", "web1")
+        wait_until("the pause", lambda: csvadm(n1, "vm", "show", "web1")["guest"] == "io-error")
     finally:
         web1.shell("rm filler")
+    wait_until("the space", lambda: not n1.run([BIN / "csvadm", "vm", "resume", "web1"], check=False).returncode)
     goes_on(n1)
     assert not run(n1, 0, "vm", "show", "web1").stderr
     assert "\nE" not in records(n1)[web1.logged[0]:]
+
+
+def test_create_makes_direct_disks(nodes, place, tmp_path):  # noqa: F811
+    n1, image, words = nodes[0], tmp_path / "guest.raw", ("--direct", "--memory", "32M", "--accel", "tcg")
+    paths.build_all()
+    image.write_bytes(bytes(bootsector.DISK_SIZE))
+    bootsector.install(image)
+    n1.run(["qemu-img", "convert", "-O", "qcow2", image, f"{place}/a.qcow2"])
+    assert "cannot be a direct" in refused(n1, INVALID, "vm", "create", "web1", "--disk", f"{place}/a.qcow2", *words)
+    csvadm(n1, "vm", "create", "web1", "--import", f"{place}/a.qcow2", "--size", "8M", *words)
+    assert "a boot loader on a direct disk can hang" in run(n1, 0, "vm", "start", "web1").stderr
+    assert len(helpers(n1)) == 2
+    goes_on(n1)
 
 
 def test_pause_reset_and_stop(web1, place, tmp_path):
@@ -196,8 +215,8 @@ def test_after_a_fence_each_command_advises_what_works(web1, place, io):
     adm(n2, "node", "fence", "n1", "--yes")
     try:
         wait_until("the fence", lambda: csvfs.volume_state(n1) == "fenced")
-        wait_until("the failed disk", lambda: (said := run(n1, 0, "vm", "show", "web1")) and (
-            "stop the VM by force" in said.stderr or "guest: io-error" in said.stdout))
+        wait_until("the pause", lambda: "guest: io-error" in run(n1, 0, "vm", "show", "web1").stdout)
+        assert not io or "stop the VM by force" in run(n1, 0, "vm", "show", "web1").stderr
         run(n1, BUSY, "vm", "resume", "web1")
         for node, word in ((n1, "web1"), (n2, "web1"), (n2, vm)):
             assert "vm stop --force" in refused(node, BUSY, "vm", "start", word)

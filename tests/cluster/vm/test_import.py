@@ -8,6 +8,7 @@ import pytest
 
 import hypervisor
 from harness.kernel_line import KERNEL_LINE
+from harness.wait import wait_until
 from test_libvirt import hosts  # noqa: F401
 from vm import bootsector, paths, qmp, uefi
 from vm.seriallog import SerialLog
@@ -125,6 +126,21 @@ def test_libvirt_starts_the_domain_at_once(nodes, hosts, export):  # noqa: F811
         for host in hosts:
             host.virsh("destroy", "web-1", check=False)
             host.virsh("undefine", "web-1", check=False)
+
+
+def test_a_domain_with_direct_disks_runs_at_once(nodes, hosts, export):  # noqa: F811
+    host = hosts[0]
+    made = csvadm(host.node, *IMPORT, export(), "--libvirt", "--direct")
+    try:
+        assert {disk["bus"] for disk in made["disks"]} == {"virtio"}
+        top = host.node.path(made["disks"][0]["disk"])
+        size = top.stat().st_size
+        host.virsh("start", "web-1")
+        wait_until("the guest's writes", lambda: top.stat().st_size > size)
+        assert host.virsh("dumpxml", "web-1").stdout.count("<disk type='vhostuser'") == 3
+    finally:
+        host.virsh("destroy", "web-1", check=False)
+        host.virsh("undefine", "web-1", check=False)
 
 
 def test_a_failed_import_changes_nothing(nodes, export):  # noqa: F811

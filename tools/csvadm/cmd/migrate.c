@@ -138,6 +138,7 @@ static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct
 		err = csv_vm_check_volume(c, definition, &c->why) ?: csv_vm_needs(definition, &p.needs, &c->why);
 	if (err)
 		goto out;
+	csv_vm_find_untouched(c->run_dir, w->o.vm, &p.needs);
 	csv_vm_find_change(c->run_dir, w->o.vm, definition, w->check, &p.needs);
 	status = result_of(c, CSV_WORDS("status"));
 	nodes = result_of(c, CSV_WORDS("node", "list"));

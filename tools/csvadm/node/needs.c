@@ -40,11 +40,24 @@ enum csv_err csv_vm_needs(const char *path, struct csv_vm_needs *needs, struct c
 	for (size_t i = 0; i < def.n; i++) {
 		const char *bridge = csv_vmdef_value(&def.section[i], "bridge");
 
+		needs->shares_memory |= !strcmp(csv_vmdef_value(&def.section[i], "io") ?: "", "direct");
 		if (bridge && strcmp(csv_vmdef_value(&def.section[i], "connected") ?: "", "no") != 0)
 			json_array_append_new(needs->bridges, json_string(bridge));
 	}
 	csv_vmdef_free(&def);
 	return err;
+}
+
+void csv_vm_find_untouched(const char *run_dir, const char *vm, struct csv_vm_needs *needs)
+{
+	pid_t qemu = needs->shares_memory ? csv_vm_qemu_pid(run_dir, vm) : 0;
+	unsigned long long kib;
+
+	if (!qemu)
+		return;
+	csv_line_each(l, "/proc/%d/status", (int)qemu)
+		if (sscanf(l.text, "RssShmem: %llu kB", &kib) == 1 && kib * 1024 < needs->memory)
+			needs->untouched = needs->memory - kib * 1024;
 }
 
 /* A key in brackets stands for the number of such sections. One like disk_0:bus is NULL if its section has gone. */

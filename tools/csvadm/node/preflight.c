@@ -358,8 +358,14 @@ static enum answer bridges(const struct csv_preflight *p, struct text *t)
 static enum answer memory(const struct csv_preflight *p, struct text *t)
 {
 	unsigned long long there = strtoull(csv_fact(p->there, "memory_available"), NULL, 10) >> 20;
-	unsigned long long wanted = p->needs.memory >> 20;
+	unsigned long long here = strtoull(csv_fact(p->here, "memory_available"), NULL, 10) >> 20;
+	unsigned long long wanted = p->needs.memory >> 20, untouched = p->needs.untouched >> 20;
 
+	if (here && untouched >= here)
+		return say(t, BAD,
+			   "the copy of a VM with a direct disk needs %llu MiB more on this node, and %llu MiB are "
+			   "available; first migrate a VM that needs less",
+			   untouched, here);
 	if (!there)
 		return say(t, UNKNOWN, "%s did not report its memory", p->to);
 	return say(t, wanted < there ? GOOD : BAD, "the VM needs %llu MiB, and %llu MiB are available on %s", wanted,

@@ -15,6 +15,8 @@
 /* What a VM's definition asks of a node. */
 struct csv_vm_needs {
 	uint64_t memory; /* bytes */
+	bool shares_memory; /* it has a direct disk */
+	uint64_t untouched; /* bytes that the migration makes resident on this node, because they are shared memory */
 	bool kvm;
 	bool host_cpu;   /* the guest sees the processor of the node on which it was started */
 	json_t *bridges; /* names of those that its cards are on */
@@ -24,6 +26,9 @@ struct csv_vm_needs {
 
 /* From the definition at path; needs->bridges is the caller's to drop. NOENT, INVAL: it cannot be read, or not used. */
 enum csv_err csv_vm_needs(const char *path, struct csv_vm_needs *needs, struct csv_why *why);
+
+/* Sets needs->untouched. */
+void csv_vm_find_untouched(const char *run_dir, const char *vm, struct csv_vm_needs *needs);
 
 /*
  * Sets needs->change from what vm-launch has recorded at the start of the VM.  `thorough` also sets needs->mistake,

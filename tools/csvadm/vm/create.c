@@ -172,6 +172,11 @@ static enum csv_err check_device(struct creation *n, struct csv_vm_device *devic
 	err = csv_vm_disk_examine(device->path, n->request->from_hyperv, &device->type, &n->c->why);
 	if (err)
 		return err;
+	if (n->request->direct &&
+	    (device->type.shared || !strcmp(device->type.format, "qcow2") || !strcmp(device->type.format, "lun")))
+		return csv_fail(&n->c->why, CSV_INVAL, "leave out --direct, or convert a qcow2 image with qemu-img",
+				"%s cannot be a direct disk, because it is a qcow2 image, a shared disk or a LUN",
+				device->path);
 	if (!strncmp(device->type.format, "vhd", 3))
 		return device->kind == CSV_VM_CHILD_DISK ? CSV_OK : refuse_parent(n, device->path);
 	if (device->kind == CSV_VM_CHILD_DISK)
@@ -291,13 +296,13 @@ static enum csv_err make_disk(struct creation *n, struct csv_vm_device *disk, un
 
 	memcpy(source, disk->path, sizeof(source));
 	if (disk->kind != CSV_VM_CHILD_DISK)
-		disk->type.format = import ? "qcow2" : "raw";
+		disk->type.format = import && !n->request->direct ? "qcow2" : "raw";
 	snprintf(suffix, sizeof(suffix), "-disk%u.%s", number, disk->type.format);
 	err = make_file(n, suffix, 0600, disk->path);
 	if (err)
 		return err;
 	if (import)
-		return csv_vm_disk_import(n->c, source, n->handle, disk->path);
+		return csv_vm_disk_import(n->c, source, n->handle, disk->path, disk->type.format);
 	if (disk->kind == CSV_VM_CHILD_DISK)
 		return csv_vm_disk_derive(n->c, source, n->handle, disk->path);
 	fd = open(n->handle, O_WRONLY | O_CLOEXEC);

@@ -159,10 +159,15 @@ enum csv_err csv_vm_disk_derive(struct csv_call *c, const char *template, const 
 
 /* ---- importing ---- */
 
+struct new_disk {
+	const char *handle, *name, *format;
+};
+
 /* `option` says how qemu-img is to read `from`; NULL lets it guess. */
-static enum csv_err run_qemu_img(const char *option, const char *from, const char *to, struct csv_why *why)
+static enum csv_err run_qemu_img(const char *option, const char *from, const struct new_disk *to, struct csv_why *why)
 {
-	const char *argv[] = { "qemu-img", "convert", "-t", "writeback", "-O", "qcow2", from, to, option, NULL };
+	const char *argv[] = { "qemu-img", "convert", "-t",	  "writeback", "-O",
+			       to->format, from,      to->handle, option,      NULL };
 	struct csv_child child = { .stop = csv_mind_signals() };
 	enum csv_err err = csv_child_run(argv, &child, why);
 
@@ -170,7 +175,8 @@ static enum csv_err run_qemu_img(const char *option, const char *from, const cha
 }
 
 /* Imports the first `size` bytes of an open file as they are. */
-static enum csv_err import_bytes(const struct csv_vhd_file *file, uint64_t size, const char *to, struct csv_why *why)
+static enum csv_err import_bytes(const struct csv_vhd_file *file, uint64_t size, const struct new_disk *to,
+				 struct csv_why *why)
 {
 	char options[100];
 
@@ -181,9 +187,9 @@ static enum csv_err import_bytes(const struct csv_vhd_file *file, uint64_t size,
 
 /*
  * qemu-img reads zeros for the parent of a differencing VHD, and refuses many a VHDX. So it gets the content as a raw
- * disk, in a temporary file beside `name`.
+ * disk, in a temporary file beside the new one.
  */
-static enum csv_err import_container(struct csv_chain *source, const char *to, const char *name, struct csv_why *why)
+static enum csv_err import_container(struct csv_chain *source, const struct new_disk *to, struct csv_why *why)
 {
 	struct csv_vhd_spec spec = { .format = CSV_VHD_RAW, .type = CSV_VHD_DYNAMIC, .size = source->top.size };
 	struct csv_draft raw;
@@ -197,7 +203,7 @@ static enum csv_err import_container(struct csv_chain *source, const char *to, c
 	err = csv_chain_verify(source, why);
 	if (err)
 		return err;
-	err = csv_draft_open(&raw, name, why);
+	err = csv_draft_open(&raw, to->name, why);
 	if (!err)
 		err = csv_convert(source, &spec, &raw, why);
 	if (!err)
@@ -206,8 +212,10 @@ static enum csv_err import_container(struct csv_chain *source, const char *to, c
 	return err;
 }
 
-enum csv_err csv_vm_disk_import(struct csv_call *c, const char *from, const char *to, const char *name)
+enum csv_err csv_vm_disk_import(struct csv_call *c, const char *from, const char *to, const char *name,
+				const char *format)
 {
+	const struct new_disk disk = { to, name, format };
 	struct csv_format_guess guess;
 	struct csv_chain source;
 	struct csv_why cause;
@@ -221,7 +229,7 @@ enum csv_err csv_vm_disk_import(struct csv_call *c, const char *from, const char
 
 		err = raw ? CSV_OK : csv_vm_sources_check(from, &cause);
 		if (!err)
-			err = run_qemu_img(raw ? "-fraw" : NULL, from, to, &cause);
+			err = run_qemu_img(raw ? "-fraw" : NULL, from, &disk, &cause);
 	} else {
 		/* A header that a guest may have written must not lead to other files. */
 		err = csv_chain_open(&source, from, container_format(&guess),
@@ -231,7 +239,7 @@ enum csv_err csv_vm_disk_import(struct csv_call *c, const char *from, const char
 			    c, "%s has sectors of %u bytes, but the VM will see 512 and may not find its partitions",
 			    from, source.top.sector_size);
 		if (!err)
-			err = csv_chain_close(&source, import_container(&source, to, name, &cause), &cause);
+			err = csv_chain_close(&source, import_container(&source, &disk, &cause), &cause);
 	}
 	return err ? csv_chain_fail(&c->why, err, "import", from, &cause) : CSV_OK;
 }

@@ -24,10 +24,11 @@ struct csv_vm_disk_type {
 enum csv_err csv_vm_disk_examine(const char *path, bool from_hyperv, struct csv_vm_disk_type *type,
 				 struct csv_why *why);
 /*
- * Copies a VHD or VHDX with its parents, or an image of any format that qemu-img reads, into the file `to`, as qcow2.
+ * Copies a VHD or VHDX with its parents, or an image of any format that qemu-img reads, into the file `to`, in `format`.
  * `to` may be a path in /proc, and `name` is that file's path on the volume. All paths are absolute.
  */
-enum csv_err csv_vm_disk_import(struct csv_call *c, const char *from, const char *to, const char *name);
+enum csv_err csv_vm_disk_import(struct csv_call *c, const char *from, const char *to, const char *name,
+			       const char *format);
 /* Makes the file `to` a differencing child of a VHD or VHDX. The paths are as for an import. */
 enum csv_err csv_vm_disk_derive(struct csv_call *c, const char *template, const char *to, const char *name);
 

@@ -137,6 +137,7 @@ static void *examine(void *arg)
 	else if (!strcmp(job->guest->manager, CSV_MANAGER_LIBVIRT))
 		read_domain_state(job->guest);
 	csv_stalls_read(job->run_dir, job->guest->name, job->sample, &job->guest->disks);
+	csv_stalls_correct_state(job->run_dir, job->guest->name, job->guest->state);
 	return NULL;
 }
 

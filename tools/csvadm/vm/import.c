@@ -47,6 +47,7 @@ static enum csv_err parse(struct import *m)
 
 	m->bridge = csv_value(c, "--bridge");
 	m->dry_run = csv_flag(c, "--dry-run");
+	r->direct = csv_flag(c, "--direct");
 	r->for_libvirt = csv_flag(c, "--libvirt");
 	csv_given_each(c, g) {
 		if (g->option->key == 'N')
@@ -184,7 +185,11 @@ static void describe_devices(struct import *m, json_t *out)
 			continue;
 		csv_out_str(row, "format", d->type.format);
 		csv_out_str(row, "bus", csv_vm_is_sata(r, d) ? "sata" : "virtio");
-		if (!csv_vm_is_sata(r, d))
+		if (r->direct)
+			note(m, json_sprintf("a SATA port for the direct disk %s, so the guest needs the virtio driver "
+					     "for it",
+					     d->path));
+		else if (!csv_vm_is_sata(r, d))
 			note(m, json_sprintf("a SATA port for %s, which has sectors of %u bytes, so the guest needs "
 					     "the virtio driver for it",
 					     d->path, d->type.sector_size));

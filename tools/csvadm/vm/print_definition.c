@@ -34,6 +34,8 @@ static void print_disk(FILE *out, const struct csv_vm_request *r, const struct c
 		fputs("shared = yes\n", out);
 	if (csv_vm_is_sata(r, disk))
 		fputs("bus = sata\n", out);
+	if (r->direct)
+		fputs("io = direct\n", out);
 	if (*r->uuid)
 		fprintf(out, "serial = %s\n", disk->type.serial);
 	if (*r->uuid && disk->type.physical_sector_size > 512)

@@ -92,6 +92,23 @@ static void print_drive(FILE *out, const struct csv_vm_request *r, const struct 
 		boot_place(r, drive));
 }
 
+/* The socket's name is the UUID, because a VM's name can be too long for it. */
+static void print_direct_disk(FILE *out, const struct csv_vm_request *r, const struct csv_vm_device *disk,
+			      unsigned number)
+{
+	char socket[100];
+
+	snprintf(socket, sizeof(socket), "/run/csvfs/direct/%s-vd%c", r->uuid, 'a' + number);
+	fprintf(out,
+		"    <disk type='vhostuser' device='disk'>\n      <driver name='qemu' type='raw'/>\n"
+		"      <source type='unix' path='%s'/>\n      <target dev='vd%c' bus='virtio'/>\n"
+		"      <boot order='%u'/>\n    </disk>\n"
+		"    <lease>\n      <lockspace>csvfs</lockspace>\n      <key>%s</key>\n      <target path='",
+		socket, 'a' + number, boot_place(r, disk), socket);
+	print_text(out, disk->path);
+	fprintf(out, "%s'/>\n    </lease>\n", strncmp(disk->type.format, "vhd", 3) != 0 ? "" : CSV_VIEW_SUFFIX);
+}
+
 static void print_nic(FILE *out, const struct csv_vm_device *nic)
 {
 	if (nic->bridge)
@@ -128,11 +145,17 @@ void csv_vm_print_domain(FILE *out, const struct csv_vm_request *r, const char *
 		"</title>\n  <uuid>%s</uuid>\n  <genid/>\n  <memory unit='MiB'>%" PRIu64 "</memory>\n  <vcpu>%" PRIu64
 		"</vcpu>\n  <iothreads>1</iothreads>\n",
 		r->uuid, r->memory_mib, r->cpus);
+	if (r->direct)
+		fputs(
+		    "  <memoryBacking>\n    <source type='memfd'/>\n    <access mode='shared'/>\n  </memoryBacking>\n",
+		    out);
 	print_platform(out, r, dir, kvm);
 	fputs("  <devices>\n", out);
 	for (const struct csv_vm_device *device = r->devices; device < r->devices + r->ndevices; device++) {
 		if (device->kind == CSV_VM_NIC)
 			print_nic(out, device);
+		else if (r->direct && csv_vm_is_disk(device))
+			print_direct_disk(out, r, device, drives++);
 		else
 			print_drive(out, r, device, drives++);
 	}

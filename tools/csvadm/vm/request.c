@@ -163,6 +163,7 @@ enum csv_err csv_vm_request_parse(struct csv_call *c, struct csv_vm_request *r)
 	r->secure_boot = csv_flag(c, "--secure-boot");
 	r->uefi = csv_flag(c, "--uefi") || r->secure_boot;
 	r->tpm = csv_flag(c, "--tpm");
+	r->direct = csv_flag(c, "--direct");
 	r->vnc = csv_flag(c, "--vnc");
 	csv_given_each(c, g)
 		TRY(parse_option(c, r, g));

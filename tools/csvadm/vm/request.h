@@ -29,7 +29,7 @@ struct csv_vm_request {
 	const char *name;
 	const char *volume, *accel; /* NULL: not given */
 	uint64_t memory_mib, cpus;
-	bool vnc, uefi, secure_boot, tpm;
+	bool vnc, uefi, secure_boot, tpm, direct;
 	bool from_hyperv; /* the guest has no virtio drivers, and expects Hyper-V's clock and interfaces */
 	bool for_libvirt;
 	const char *title; /* for libvirt; may be NULL */
@@ -59,7 +59,7 @@ static inline bool csv_vm_is_disk(const struct csv_vm_device *device)
 /* QEMU's SATA disks have only sectors of 512 bytes. */
 static inline bool csv_vm_is_sata(const struct csv_vm_request *request, const struct csv_vm_device *disk)
 {
-	return request->from_hyperv && disk->type.sector_size <= 512;
+	return request->from_hyperv && !request->direct && disk->type.sector_size <= 512;
 }
 
 #endif

@@ -61,7 +61,7 @@ static enum csv_err check_still_runs(struct csv_call *c, const char *vm, struct 
 	struct csv_why halt;
 
 	TRY(csv_qmp_run(monitor, "query-status", NULL, c->timeout_ms, &answer, &c->why));
-	if (csv_json_is(answer, "status", "io-error"))
+	if (csv_json_is(answer, "status", "io-error") || csv_stalls_pause_guest(c->run_dir, vm))
 		return csv_fail(&c->why, CSV_BUSY, "see csvadm status for the volume's state and free space",
 				"the guest of %s has paused again, because its disk still fails", vm);
 	if (csv_guest_judge(vm, CSV_MANAGER_LAUNCH, csv_json_text(answer, "status"), &halt))
@@ -96,7 +96,7 @@ static enum csv_err await_retry(struct csv_call *c, const char *vm, struct csv_q
 static enum csv_err resume(struct csv_call *c, const struct csv_vm_target *vm, struct csv_qmp *monitor,
 			   const char *status)
 {
-	bool failed = !strcmp(status, "io-error");
+	bool failed = !strcmp(status, "io-error") || csv_stalls_pause_guest(c->run_dir, vm->name);
 	struct csv_msg_ho handoff;
 	enum csv_err err;
 
@@ -104,7 +104,7 @@ static enum csv_err resume(struct csv_call *c, const struct csv_vm_target *vm, s
 		return csv_fail(&c->why, CSV_BUSY, "run csvadm vm move again",
 				"the move of %s to another volume is not finished", vm->name);
 	if (!strcmp(status, "running"))
-		return CSV_OK;
+		return failed ? check_still_runs(c, vm->name, monitor) : CSV_OK;
 	if (strcmp(vm->state, "running") != 0 || csv_vm_find_handoff(c->run_dir, vm->name, &handoff))
 		return csv_fail(&c->why, CSV_BUSY, "wait for that, or see csvadm handoff status", "%s is migrating",
 				vm->name);

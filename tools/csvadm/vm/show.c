@@ -160,6 +160,7 @@ json_t *csv_vm_state_json(struct csv_call *c, const struct csv_vm_target *vm)
 
 	if (monitor)
 		csv_qmp_close(monitor);
+	csv_stalls_correct_state(c->run_dir, vm->name, status);
 	csv_out_str(out, "guest", status);
 	json_object_set_new(out, "pid", pid ? json_integer(pid) : json_null());
 	for (size_t i = 0; i < sizeof(sockets) / sizeof(sockets[0]); i++) {

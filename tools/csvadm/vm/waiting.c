@@ -17,6 +17,7 @@
 struct helpers {
 	struct csv_stalls *stalls;
 	unsigned alive;
+	bool pause;
 };
 
 /* The advice follows the sentence's last semicolon, also in what a disk's process has recorded. */
@@ -53,8 +54,9 @@ static void check_helper(void *arg, const struct csv_disk_helper *helper)
 	struct helpers *h = arg;
 
 	h->alive += helper->process >= 0;
+	h->pause |= helper->pauses;
 	if (*helper->problem)
-		add(h->stalls, true, "%s", helper->problem);
+		add(h->stalls, !helper->passes || helper->process < 0, "%s", helper->problem);
 	else if (helper->process < 0)
 		add(h->stalls, true, "%s has lost its process, so the guest waits for it; migrate or restart the VM",
 		    helper->disk);
@@ -91,7 +93,7 @@ void csv_stalls_read(const char *run_dir, const char *vm, const struct csv_sampl
 	if (!sample && helpers.alive)
 		csv_sample_ask_csvfs(&own, run_dir, ANSWER_MS);
 	sample = sample ?: &own;
-	for (size_t i = 0; i < sample->nvolumes; i++) {
+	for (size_t i = 0; i < sample->nvolumes && !helpers.pause; i++) {
 		const struct csv_sample_volume *v = &sample->volumes[i];
 
 		for (size_t j = 0; j < v->ndisks; j++)
@@ -112,6 +114,25 @@ void csv_stalls_free(struct csv_stalls *stalls)
 const char *csv_stalls_word(const struct csv_stalls *stalls)
 {
 	return stalls->stopped ? "stopped" : stalls->count ? "waiting" : NULL;
+}
+
+static void note_pause(void *arg, const struct csv_disk_helper *helper)
+{
+	*(bool *)arg |= helper->pauses;
+}
+
+bool csv_stalls_pause_guest(const char *run_dir, const char *vm)
+{
+	bool pauses = false;
+
+	csv_disk_helpers_each(run_dir, vm, note_pause, &pauses);
+	return pauses;
+}
+
+void csv_stalls_correct_state(const char *run_dir, const char *vm, char state[CSV_VM_STATUS_SIZE])
+{
+	if (!strcmp(state, "paused") && csv_stalls_pause_guest(run_dir, vm))
+		snprintf(state, CSV_VM_STATUS_SIZE, "io-error");
 }
 
 void csv_stalls_warn(struct csv_call *c, const char *vm, const struct csv_stalls *stalls)

@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* Direct disks that wait. QEMU does not know of that, and reports their guest as running. */
+/* Direct disks that wait. QEMU does not know of that, and reports their guest as running or paused. */
 #ifndef CSV_TOOLS_VM_WAITING_H
 #define CSV_TOOLS_VM_WAITING_H
 
 #include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/vm/qemu.h"
 
 struct csv_sample;
 
@@ -16,7 +17,7 @@ struct csv_stall {
 struct csv_stalls {
 	struct csv_stall *at;
 	size_t count;
-	size_t stopped; /* those that will not continue by themselves, as one that waits for space does */
+	size_t stopped; /* those that cannot continue, as one that waits for space can */
 };
 
 /*
@@ -27,6 +28,10 @@ void csv_stalls_read(const char *run_dir, const char *vm, const struct csv_sampl
 void csv_stalls_free(struct csv_stalls *stalls);
 /* The worst: "stopped", "waiting" or NULL. */
 const char *csv_stalls_word(const struct csv_stalls *stalls);
+/* Whether the guest is or will be paused for one of its direct disks. */
+bool csv_stalls_pause_guest(const char *run_dir, const char *vm);
+/* Makes QEMU's state of the guest "io-error" if it has been paused for a disk. */
+void csv_stalls_correct_state(const char *run_dir, const char *vm, char state[CSV_VM_STATUS_SIZE]);
 /* A warning for each. It begins with `vm`, unless that is NULL. */
 void csv_stalls_warn(struct csv_call *c, const char *vm, const struct csv_stalls *stalls);
 
