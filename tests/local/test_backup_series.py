@@ -261,6 +261,12 @@ def test_a_backup_has_the_time_of_its_data_and_names_its_gaps(vm):
     assert vm.listed()[0]["time"] == then
 
 
+def test_an_overlay_is_not_backed_up_as_a_raw_disk(vm):
+    subprocess.run(["qemu-img", "create", "-qf", "qcow2", "-F", "raw", "-b", "a.raw", vm.mnt / "b.qcow2"], check=True)
+    vm.define("a", "b.qcow2")
+    assert "set format = qcow2" in run("vm", "backup", vm.ini, vm.dest, code=USAGE).stderr
+
+
 def test_a_stopped_vm_is_backed_up_from_a_full_volume(vm):
     with open(vm.mnt / "filler", "wb", buffering=0) as filler:
         os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(vm.mnt).free - 2 * MIB)

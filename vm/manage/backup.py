@@ -19,7 +19,7 @@ from launch.directory import Directory
 from launch.errors import LaunchError
 from launch.headers import XATTR_SNAPSHOT
 
-from . import archive, damage, layers, machine, retention, transfer
+from . import archive, damage, domains, layers, machine, retention, transfer
 from .archive import Backup
 from .bases import Bases
 from .context import Context, Failure, Json, run
@@ -30,19 +30,40 @@ from .sums import Range, Sums, joined
 
 CHAIN_MAX = 200  # images. qemu-img needs a descriptor for each, and reads through all of them.
 PATH_MAX = 4096  # QEMU joins the names of the backing files, and does not shorten the result.
+FEATURES_AT, DATA_FILE = 72, 1 << 2  # the incompatible features in a qcow2 header of version 3, and one of them
 
 
 def stamp(vm: Machine, held: Held) -> list[int]:
     """The checkpoint's mark tells it from a later one with the same name and inode.
 
     Nobody should write its file or a parent, but root can. If their status has changed, the next backup is a full one.
+    The result is empty if the last backing file lies on the network, because that has no status.
     """
+    chain = [held.entry.path, *vm.parents(held)]
+    if held.part.format == "qcow2" and not os.path.exists(chain[-1]) and domains.has_remote_backing(chain[-2]):
+        return []
     mark = b"0"
     with contextlib.suppress(OSError):  # A chain's checkpoint has none, and no backup builds on it.
         mark = os.getxattr(held.entry.handle, XATTR_SNAPSHOT)
-    files = [held.entry.status, *map(os.stat, vm.parents(held))]
+    files = [held.entry.status, *map(os.stat, chain[1:])]
     return [int(mark.partition(b"/")[0]),
             *(value for file in files for value in (file.st_ino, file.st_size, file.st_mtime_ns))]
+
+
+def has_data_file(held: Held) -> bool:
+    if held.part.format != "qcow2":
+        return False
+    with open(held.entry.handle, "rb") as file:
+        header = file.read(FEATURES_AT + 8)
+    return int.from_bytes(header[4:8], "big") >= 3 and bool(int.from_bytes(header[FEATURES_AT:], "big") & DATA_FILE)
+
+
+def hold_data_files(vm: Machine) -> None:
+    """A checkpoint covers only the image, so its external data file is right only while the VM stays stopped."""
+    held = next(filter(has_data_file, vm.own_disks), None)
+    if held and (vm.context.request.get("checkpoint") or not vm.hold_stopped()):
+        raise Failure("inval", f"{held.entry.path.name} has an external data file, which no checkpoint covers",
+                      "back up the stopped VM without --checkpoint, or convert the disk with qemu-img")
 
 
 class Writer:
@@ -84,6 +105,8 @@ class Writer:
         name = held.entry.path.name if held.read_only else self.base.get(str(Path(part.root, part.path)))
         if not name or not before:
             raise Failure("noent", "the checkpoint of the last backup is gone, or does not have this disk")
+        if not before["source"]:
+            raise Failure("inval", "its backing file on the network may have changed")
         old = Held(part, held.beside(name), held.layers, held.backing)
         try:
             unchanged = before["source"] == stamp(self.vm, old)
@@ -146,6 +169,8 @@ class Writer:
     def write(self, checkpoint: str | None, gaps: list[str]) -> None:
         """Without a checkpoint, the caller keeps the VM stopped."""
         vm = self.vm
+        if checkpoint:
+            hold_data_files(vm)
         self.draft = self.series.make(f"{self.path.name}.part")
         parts = vm.at(checkpoint) if checkpoint else vm.held
         when = (vm.list_checkpoint(checkpoint)["checkpoints"][0]["time"] if checkpoint else
@@ -212,6 +237,9 @@ def main(context: Context, dest: str) -> Json:
 
 
 def back_up(context: Context, vm: Machine, path: Path) -> Json:
+    for disk in vm.loaded.disks if vm.loaded else ():
+        if disk.boot_error:  # Read as raw, an overlay would lack the data of its backing file.
+            raise Failure("inval", disk.boot_error)
     gaps = find_gaps(context, vm)
     path.mkdir(exist_ok=True)
     folder = Directory.at(path)

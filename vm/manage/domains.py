@@ -16,6 +16,8 @@ TPM_STATES = Path("/var/lib/libvirt/swtpm")
 BOOT_FILES = {"firmware": "os/loader", "kernel": "os/kernel", "initrd": "os/initrd", "dtb": "os/dtb"}
 # The devices that come from the XML of the running domain, and those whose content lies outside its disks.
 LIVE_DEVICES, HOST_DEVICES = ("disk", "lease", "interface", "hostdev"), ("hostdev", "filesystem")
+# The elements of a <source> with which the guest sees something else than the file's bytes.
+FILTERS = ("encryption", "slices")
 
 
 class OutOfReach(Exception):
@@ -74,6 +76,8 @@ def has_remote_backing(qcow2: Path) -> bool:
 
 def backing_of(disk: ElementTree.Element, top: Path) -> Backing:
     """QEMU reaches a backing file on the network only through the header of the file above it."""
+    if any(disk.find(f".//{tag}") is not None for tag in FILTERS):
+        raise OutOfReach("is qcow2 with encryption or a slice")
     found: list[tuple[Path, str]] = []
     layer = disk.find("backingStore")
     while layer is not None and (source := layer.find("source")) is not None:
@@ -109,6 +113,8 @@ def as_it_runs(name: str, live: ElementTree.Element) -> tuple[bytes, list[str]]:
     xml = read(name, "--inactive", "--security-info")
     devices, = xml.findall("devices")
     gaps = [f"what its {each.tag} device leads to" for each in live.iterfind("devices/*") if each.tag in HOST_DEVICES]
+    gaps += [f"the libvirt secret of the disk {device_of(each)}" for each in live.iterfind("devices/disk")
+             if each.find(".//encryption") is not None]
     if "id" not in live.attrib:
         return ElementTree.tostring(xml, encoding="utf-8"), gaps
     running = {identity_of(each): each for each in read(name, "--migratable", "--security-info").iterfind("devices/*")

@@ -359,5 +359,6 @@ def find(context: Context, instead: str = "", own: Resolver | None = None) -> Ma
             raise Failure("inval", f"{vm['name']} is a libvirt domain", instead)
         machine = of_domain(context, vm["name"], xml)
     if not machine.own_disks:
-        raise Failure("inval", f"{machine.name} has no disk of its own on a volume")
+        reasons = "".join(f"; the disk {device} {why}" for device, why in machine.out_of_reach.items())
+        raise Failure("inval", f"{machine.name} has no disk of its own on a volume{reasons}")
     return machine

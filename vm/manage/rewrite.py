@@ -12,7 +12,7 @@ from libvirt_hook.domain import direct_leases
 from libvirt_hook.domain_direct import SOCKETS
 
 from .context import Json
-from .domains import BOOT_FILES, device_of
+from .domains import BOOT_FILES, FILTERS, device_of
 from .machine import Part
 
 Changes = dict[tuple[str, str], str]  # by section and key
@@ -102,8 +102,10 @@ def domain(text: bytes, parts: list[Part], folder: Path, name: str | None, dropp
                 move_direct(xml, disk, path)
                 continue
             disk.set("type", "file")
+            # The backup of a raw disk has the whole file as it is stored.
+            filters = [each for each in disk.iterfind("source/*") if each.tag in FILTERS and part.format != "qcow2"]
             disk[:] = [child for child in disk if child.tag not in ("source", "backingStore", "mirror")]
-            ElementTree.SubElement(disk, "source", file=path)
+            ElementTree.SubElement(disk, "source", file=path).extend(filters)
     if name:
         for tag, value in ("name", name), ("uuid", str(uuid.uuid4())), ("genid", ""):
             for element in xml.findall(tag):

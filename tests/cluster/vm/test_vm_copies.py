@@ -523,3 +523,74 @@ def test_a_restored_domain_is_the_one_that_ran(hosts, define, place, tmp_path): 
         node.run(["cmp", f"{place}/kernel.raw", ElementTree.fromstring(text).findtext("os/kernel")])
     finally:
         node.run(["rm", "-rf", VMS])
+
+
+SLICE = "<slices><slice type='storage' offset='65536' size='524288'/></slices>"
+LUKS = ("<encryption format='luks'><secret type='passphrase' uuid='11111111-1111-1111-1111-111111111111'/>"
+        "</encryption>")
+
+
+def second_disk(path, inside="", below=""):
+    """The XML of vdb. inside: elements of its source."""
+    return (f"<disk type='file'><driver name='qemu' type='{path.rpartition('.')[2]}' cache='none'/>"
+            f"<source file='{path}'>{inside}</source>{below}<target dev='vdb'/></disk>")
+
+
+@pytest.mark.parametrize("inside, tag", [(SLICE, "slices"), (LUKS, "encryption")], ids=["slice", "luks"])
+def test_a_guest_sees_the_same_of_a_restored_disk(hosts, define, place, tmp_path, inside, tag):  # noqa: F811
+    host, dest, raw, overlay = hosts[0], tmp_path / "backup", f"{place}/b.raw", f"{place}/b.qcow2"
+    node = host.node
+    node.run(["sh", "-ec", f"yes | head -c 1M >{raw}; qemu-img create -f qcow2 -F raw -b {raw} {overlay}"])
+    try:
+        host.virsh("define", define(devices=second_disk(raw, inside)))
+        gaps = csvadm(node, "vm", "backup", "web1", dest)["left_out"]
+        copy = node.path(csvadm(node, "vm", "restore", dest, "--name", "web2")["definition"])
+        source, = ElementTree.parse(copy).findall("devices/disk/target[@dev='vdb']/../source")
+        same(node, source.get("file"), raw)
+        assert ([part.attrib for part in source.iterfind(f"{tag}//*")]
+                == [part.attrib for part in ElementTree.fromstring(inside).iterfind(".//*")])
+        assert gaps == ["the libvirt secret of the disk vdb"] * (inside == LUKS)
+        below = f"<backingStore type='file'><format type='raw'/><source file='{raw}'>{inside}</source></backingStore>"
+        for disk in second_disk(overlay, below=below), second_disk(overlay, inside):
+            host.virsh("undefine", "web1")
+            host.virsh("define", define(devices=disk))
+            assert "the disk vdb is qcow2" in refused(node, INVALID, "vm", "backup", "web1", dest)
+            assert "the disk vdb" in csvadm(node, "vm", "backup", "web1", dest, "--partial")["left_out"][0]
+        host.virsh("detach-disk", "web1", f"{place}/a.vhd@raw", "--config")
+        assert "the disk vdb is qcow2" in refused(node, INVALID, "vm", "backup", "web1", dest)
+    finally:
+        node.run(["rm", "-rf", VMS])
+
+
+def test_a_backing_file_on_the_network_is_read_each_time(hosts, define, place, tmp_path):  # noqa: F811
+    host, dest, disk, base = hosts[0], tmp_path / "backup", f"{place}/b.qcow2", f"{place}/base.raw"
+    node, url = host.node, f"nbd+unix:///?socket={tmp_path}/nbd"
+    node.run(["sh", "-ec", f"truncate -s 1M {base}; qemu-nbd -f raw -t -e 9 -k {tmp_path}/nbd --fork"
+                           f" --pid-file {tmp_path}/pid {base} >/dev/null 2>&1"])
+    try:
+        node.run(["qemu-img", "create", "-f", "qcow2", "-F", "raw", "-b", url, disk])
+        host.virsh("define", define(devices=second_disk(disk)))
+        for number in 1, 2:
+            node.run(["qemu-io", "-f", "raw", "-c", f"write -P {number} 0 128k", url])
+            warnings = run(node, 0, "vm", "backup", "web1", dest).stderr
+            same(node, disk, dest / f"000{number}/disk1.qcow2")
+        assert "on the network" in warnings
+    finally:
+        node.run(["sh", "-c", f"kill $(cat {tmp_path}/pid); rm -rf {VMS}"])
+
+
+def test_an_external_data_file_is_read_only_while_nobody_writes_it(hosts, define, place, tmp_path):  # noqa: F811
+    """No checkpoint covers that file."""
+    host, dest, disk = hosts[0], tmp_path / "backup", f"{place}/b.qcow2"
+    node = host.node
+    node.run(["sh", "-ec", f"qemu-img create -f qcow2 -o data_file={place}/b.data {disk} 1M; chmod 666 {place}/b.*"])
+    host.virsh("define", define(devices=second_disk(disk)))
+    for number in 1, 2:
+        write(node, disk, f"write -P {number} 0 4k")
+        checkpoint = csvadm(node, "vm", "backup", "web1", dest)["checkpoint"]
+        same(node, disk, dest / f"000{number}/disk1.qcow2")
+    assert checkpoints(node, "web1") == [checkpoint]
+    assert "external data file" in refused(node, INVALID, "vm", "backup", "web1", dest, "--checkpoint", checkpoint)
+    host.virsh("start", "web1")
+    for options in [], ["--partial"]:
+        assert "external data file" in refused(node, INVALID, "vm", "backup", "web1", dest, *options)
