@@ -267,6 +267,14 @@ def test_an_overlay_is_not_backed_up_as_a_raw_disk(vm):
     assert "set format = qcow2" in run("vm", "backup", vm.ini, vm.dest, code=USAGE).stderr
 
 
+@pytest.mark.parametrize("error", ["ENOLCK", "EOPNOTSUPP"])
+def test_a_destination_without_locks_is_named(vm, tmp_path, error):
+    done = run("vm", "backup", vm.ini, vm.dest, code=1,
+               under=["strace", "-f", "-o", tmp_path / "trace", "-P", vm.dest / ".lock", "-e", "trace=flock",
+                      "-e", f"inject=flock:error={error}"])
+    assert f"cannot lock a file in {vm.dest}" in done.stderr and "mount" in done.stderr
+
+
 def test_a_stopped_vm_is_backed_up_from_a_full_volume(vm):
     with open(vm.mnt / "filler", "wb", buffering=0) as filler:
         os.posix_fallocate(filler.fileno(), 0, shutil.disk_usage(vm.mnt).free - 2 * MIB)

@@ -4,6 +4,7 @@
 A backup is written under the name NUMBER.part, and gets its number when it has been verified.
 """
 import contextlib
+import errno
 import fcntl
 import json
 import os
@@ -158,6 +159,17 @@ class Backup:
         return sums
 
 
+def take_lock(file: BinaryIO, folder: Path, wait: bool = False) -> None:
+    """An exclusive lock. Without `wait`, it raises BlockingIOError if another command has it."""
+    try:
+        fcntl.flock(file, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
+    except OSError as error:
+        if error.errno not in (errno.ENOLCK, errno.EOPNOTSUPP, errno.ENOSYS):
+            raise
+        raise Failure("io", f"cannot lock a file in {folder}: {error.strerror}",
+                      "mount the storage with file locks, and check its server's lock service") from None
+
+
 @contextlib.contextmanager
 def reading_series(series: Directory) -> Iterator[None]:
     """Waits for a merge, and keeps the next one away. A copy of the folder may have no such lock."""
@@ -171,7 +183,7 @@ def reading_series(series: Directory) -> Iterator[None]:
 def keeping_readers_out(series: Directory) -> Iterator[None]:
     with open(series.file(READERS).handle, "r+b") as lock:
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            take_lock(lock, series.path)
         except BlockingIOError:
             raise Failure("busy", f"another command reads {series.path}", "wait for it") from None
         yield
@@ -181,7 +193,7 @@ def keeping_readers_out(series: Directory) -> Iterator[None]:
 def lock_series(series: Directory) -> Iterator[BinaryIO]:
     with open(series.file(LOCK).handle, "r+b") as lock:
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            take_lock(lock, series.path)
         except BlockingIOError:
             raise Failure("busy", f"another backup is being written to {series.path}", "wait for it") from None
         yield lock

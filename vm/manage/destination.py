@@ -5,7 +5,6 @@ The nodes' runs of one night form a round, in which each VM gets one backup. A n
 part in the last one, or if that is old. The round's record says which nodes have finished, and which VMs they have had.
 """
 import contextlib
-import fcntl
 import os
 import re
 import time
@@ -53,7 +52,7 @@ class Destination:
         with contextlib.suppress(FileExistsError):
             self.shared.create(f"{name}.lock").close()
         with open(self.shared.file(f"{name}.lock").handle, "r+b") as file:
-            fcntl.flock(file, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
+            archive.take_lock(file, self.shared.path, wait)
             yield
 
     @contextlib.contextmanager
