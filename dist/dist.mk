@@ -20,6 +20,8 @@ SITE       := $(DESTDIR)/etc/csvfs
 TOP        := $(DESTDIR)$(PREFIX)
 # udev searches the same prefixes as systemd.
 UDEV_RULES := $(if $(SYSTEMD_LINKS),$(DESTDIR)/etc,$(TOP)/lib)/udev/rules.d/61-csvfs.rules
+# So does sysctl. The name sorts after libvirt's 60-libvirtd.conf, which sets a lower limit.
+SYSCTL     := $(if $(SYSTEMD_LINKS),$(DESTDIR)/etc,$(TOP)/lib)/sysctl.d/61-csvfs-aio.conf
 LOGROTATE = $(dir $(SITE))logrotate.d/csvfs
 
 # Only an installation on the running host concerns its systemd.
@@ -31,6 +33,7 @@ install: all
 	tools/setup/put 755 $(TOP)/sbin $(BINS) $(LAUNCHER)
 	for package in $(VM_PACKAGES); do tools/setup/put 644 $(TOP)/lib/csvfs/$$package vm/$$package/*.py || exit; done
 	tools/setup/put 755 $(TOP)/lib/csvfs dist/wait-lockspaces dist/wait-mounts dist/keep-iscsi dist/apparmor-include dist/udev-id
+	install -D -m 644 dist/csvfs.sysctl $(SYSCTL)
 	install -D -m 644 dist/csvfs.rules $(UDEV_RULES)
 	sed -i 's|@PREFIX@|$(PREFIX)|' $(UDEV_RULES)
 	tools/setup/put 644 $(DESTDIR)$(LIBVIRT_LOCKS) $(PLUGIN)
@@ -69,7 +72,7 @@ ifeq ($(DESTDIR),)
 endif
 	rm -f $(addprefix $(TOP)/sbin/,$(notdir $(BINS) $(LAUNCHER)) mkfs.csvfs mount.csvfs fsck.csvfs)
 	rm -f $(HELPERS:%=$(DESTDIR)$(HELPERDIR)/%.csvfs) $(DESTDIR)$(LIBVIRT_LOCKS)/csv.so $(QEMU_HOOK) $(APPARMOR)/csvfs
-	rm -f $(addprefix $(TOP)/lib/systemd/,$(SYSTEMD)) $(UDEV_RULES)
+	rm -f $(addprefix $(TOP)/lib/systemd/,$(SYSTEMD)) $(UDEV_RULES) $(SYSCTL)
 	$(if $(SYSTEMD_LINKS),rm -f $(addprefix $(DESTDIR)$(SYSTEMD_LINKS)/,$(SYSTEMD)))
 	rm -rf $(TOP)/lib/csvfs $(TOP)/share/doc/csvfs
 	for name in $(SETTINGS); do ! cmp -s dist/$$name $(SITE)/$$name || rm $(SITE)/$$name || exit; done

@@ -30,6 +30,10 @@ def files(top):
     return {str(path.relative_to(top)) for path in top.rglob("*") if path.is_symlink() or not path.is_dir()}
 
 
+def aio_limit(folder):
+    return int(re.search(r"^fs.aio-max-nr = (\d+)$", (folder / "sysctl.d/61-csvfs-aio.conf").read_text(), re.M)[1])
+
+
 def dpkg(top, *words):
     (top / "var/lib/dpkg").mkdir(parents=True, exist_ok=True)
     run("dpkg", f"--root={top}", f"--log={top}/dpkg.log", "--force-script-chrootless", "--force-depends",
@@ -65,6 +69,7 @@ def test_install_upgrade_remove_and_purge(deb, tmp_path):
     assert "usage" in run(programs / "csv-vm-launch", "--help", env={}).stdout
     assert (tmp_path / "etc/csvfs/chap").stat().st_mode & 0o777 == 0o700
     assert "ExecStart=/usr/sbin/csvlockd" in (tmp_path / "usr/lib/systemd/system/csvlockd.service").read_text()
+    assert aio_limit(tmp_path / "usr/lib") > 1024 * 2048
     assert not (tmp_path / "etc/systemd").exists()  # nothing is enabled
     conf, secret = tmp_path / "etc/csvfs/csvfs.conf", tmp_path / "etc/csvfs/chap/san"
     conf.write_text("[migration]\naddress = 192.0.2.7\n")
@@ -127,6 +132,7 @@ def test_make_install_and_uninstall(tmp_path, prefix):
     assert all(name.endswith((".csvfs", "/csv.so")) for name in outside), outside
     units = tmp_path / ("usr/local/lib" if prefix == "/usr/local" else "etc") / "systemd"
     assert f"ExecStart={prefix}/sbin/csvlockd" in (units / "system/csvlockd.service").read_text()
+    assert aio_limit(units.parent) > 1024 * 2048
     assert os.access(units / "system-generators/csvfs-generator", os.X_OK)
     for name in files(tmp_path):
         assert (tmp_path / name).resolve(strict=True).is_relative_to(tmp_path), name

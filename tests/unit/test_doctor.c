@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* What csvadm doctor finds in libvirt's settings. The files are in a root directory of the test's own. */
+/* What csvadm doctor finds in the host's settings. The files are in a root directory of the test's own. */
 #include <fcntl.h>
 #include <sched.h>
 #include <setjmp.h>
@@ -63,6 +63,25 @@ static void assert_findings(const char *qemu_conf, const char *expected)
 	assert_string_equal(found, expected);
 }
 
+static unsigned aio_warnings(const char *limit, const char *used)
+{
+	struct csv_doctor d = { .findings = json_array(), .area = "node" };
+
+	put("/proc/sys/fs/aio-max-nr", limit);
+	put("/proc/sys/fs/aio-nr", used);
+	csv_doctor_aio(&d);
+	json_decref(d.findings);
+	return d.count[CSV_WARNING];
+}
+
+static void test_aio(void **state)
+{
+	assert_int_equal(aio_warnings("65536\n", "49152\n"), 0);
+	assert_int_equal(aio_warnings("65536\n", "51200\n"), 1);
+	assert_int_equal(aio_warnings("4194304\n", "2097152\n"), 0);
+	assert_int_equal(aio_warnings("", ""), 0);
+}
+
 static void test_libvirt(void **state)
 {
 	assert_findings(NULL, "");
@@ -94,8 +113,10 @@ static void test_libvirt(void **state)
 
 int main(void)
 {
-	const struct CMUnitTest tests[] = { cmocka_unit_test_setup_teardown(test_libvirt, enter_empty_root,
-									    leave_root) };
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(test_aio, enter_empty_root, leave_root),
+		cmocka_unit_test_setup_teardown(test_libvirt, enter_empty_root, leave_root),
+	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -26,6 +26,8 @@ void csv_finding(struct csv_doctor *d, enum csv_verdict verdict, const char *che
 bool csv_doctor_in_path(const char *program);
 
 void csv_doctor_node(struct csv_doctor *d);
+/* Whether the kernel has AIO events left for more VMs. */
+void csv_doctor_aio(struct csv_doctor *d);
 void csv_doctor_cluster(struct csv_doctor *d);
 /* Needs a running corosync. */
 void csv_doctor_facts(struct csv_doctor *d);

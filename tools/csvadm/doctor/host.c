@@ -17,6 +17,7 @@
 #include "tools/csvadm/setup/services.h"
 
 #define OWN_UNIT "/etc/systemd/system/csvlockd.service"
+#define AIO_RESERVE 16384 /* with fewer events left, aio_mode() in vm/launch/qemu.py chooses threads */
 
 static void check_programs(struct csv_doctor *d)
 {
@@ -43,6 +44,30 @@ static void check_programs(struct csv_doctor *d)
 		csv_finding(d, CSV_WARNING, "hooks",
 			    "reinstall csvfs, and let only root write to the hook and its directory",
 			    "%s is missing or unsafe, so VMs cannot migrate to this node", path);
+}
+
+/* -1: it cannot be read. */
+static long long read_number(const char *path)
+{
+	FILE *file = fopen(path, "re");
+	char line[32];
+	long long number;
+
+	if (!file)
+		return -1;
+	number = fgets(line, sizeof(line), file) ? strtoll(line, NULL, 10) : -1;
+	fclose(file);
+	return number;
+}
+
+void csv_doctor_aio(struct csv_doctor *d)
+{
+	long long limit = read_number("/proc/sys/fs/aio-max-nr"), used = read_number("/proc/sys/fs/aio-nr");
+
+	if (limit >= 0 && used >= 0 && limit - used < AIO_RESERVE)
+		csv_finding(d, CSV_WARNING, "aio", "run sysctl --system, or raise fs.aio-max-nr in /etc/sysctl.d",
+			    "%lld of the %lld events of fs.aio-max-nr are in use, so new VMs get slower disks", used,
+			    limit);
 }
 
 static void on_config_warning(void *d, const char *text)
@@ -121,6 +146,7 @@ void csv_doctor_node(struct csv_doctor *d)
 	csv_initiator_name(initiator, sizeof(initiator));
 	csv_finding(d, CSV_FINE, "initiator", NULL, "the iSCSI initiator name is %s", initiator);
 	check_programs(d);
+	csv_doctor_aio(d);
 	check_migration(d);
 	if (csv_has_systemd() && d->setup.kind != CSV_SETUP_NONE) {
 		check_enabled(d, "corosync");
