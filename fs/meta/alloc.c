@@ -287,10 +287,10 @@ bool csv_alloc_candidate(struct csv_fs *fs, const struct csv_agset *set, uint64_
 	for (uint32_t k = 0; k < n; k++) {
 		uint32_t i = (start + k) % n;
 
-		if (csv_agset_has(set, i))
+		/* The set is searched last, because few groups beat the best one. */
+		if ((best != UINT32_MAX && a->ag[i].hint <= a->ag[best].hint) || csv_agset_has(set, i))
 			continue;
-		if (best == UINT32_MAX || a->ag[i].hint > a->ag[best].hint)
-			best = i;
+		best = i;
 		if (a->ag[i].hint && a->ag[i].hint >= want)
 			break; /* enough, and nearest to our region; best is it or larger */
 	}

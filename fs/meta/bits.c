@@ -27,8 +27,15 @@ void csv_bits_clear(uint8_t *bits, uint32_t from, uint32_t n)
 uint32_t csv_bits_next(const uint8_t *bits, uint32_t from, uint32_t end, bool value)
 {
 	const uint8_t skip = value ? 0 : 0xff;
+	const uint64_t skip_word = value ? 0 : UINT64_MAX;
+	uint64_t word;
 
 	while (from < end) {
+		for (; from % 64 == 0 && end - from > 64; from += 64) {
+			memcpy(&word, bits + from / 8, 8);
+			if (word != skip_word)
+				break;
+		}
 		if (from % 8 == 0 && bits[from / 8] == skip) {
 			from += 8;
 			continue;
