@@ -30,7 +30,6 @@ from .sums import Range, Sums, joined
 
 CHAIN_MAX = 200  # images. qemu-img needs a descriptor for each, and reads through all of them.
 PATH_MAX = 4096  # QEMU joins the names of the backing files, and does not shorten the result.
-FEATURES_AT, DATA_FILE = 72, 1 << 2  # the incompatible features in a qcow2 header of version 3, and one of them
 
 
 def stamp(vm: Machine, held: Held) -> list[int]:
@@ -48,22 +47,6 @@ def stamp(vm: Machine, held: Held) -> list[int]:
     files = [held.entry.status, *map(os.stat, chain[1:])]
     return [int(mark.partition(b"/")[0]),
             *(value for file in files for value in (file.st_ino, file.st_size, file.st_mtime_ns))]
-
-
-def has_data_file(held: Held) -> bool:
-    if held.part.format != "qcow2":
-        return False
-    with open(held.entry.handle, "rb") as file:
-        header = file.read(FEATURES_AT + 8)
-    return int.from_bytes(header[4:8], "big") >= 3 and bool(int.from_bytes(header[FEATURES_AT:], "big") & DATA_FILE)
-
-
-def hold_data_files(vm: Machine) -> None:
-    """A checkpoint covers only the image, so its external data file is right only while the VM stays stopped."""
-    held = next(filter(has_data_file, vm.own_disks), None)
-    if held and (vm.context.request.get("checkpoint") or not vm.hold_stopped()):
-        raise Failure("inval", f"{held.entry.path.name} has an external data file, which no checkpoint covers",
-                      "back up the stopped VM without --checkpoint, or convert the disk with qemu-img")
 
 
 class Writer:
@@ -169,8 +152,6 @@ class Writer:
     def write(self, checkpoint: str | None, gaps: list[str]) -> None:
         """Without a checkpoint, the caller keeps the VM stopped."""
         vm = self.vm
-        if checkpoint:
-            hold_data_files(vm)
         self.draft = self.series.make(f"{self.path.name}.part")
         parts = vm.at(checkpoint) if checkpoint else vm.held
         when = (vm.list_checkpoint(checkpoint)["checkpoints"][0]["time"] if checkpoint else
@@ -221,7 +202,17 @@ def find_gaps(context: Context, vm: Machine) -> list[str]:
 
 
 def take_checkpoint(vm: Machine, own: OwnCheckpoints, number: int) -> str | None:
-    """None: the volume is full, and the VM stays stopped until the command ends."""
+    """None: the VM cannot get one, and stays stopped until the command ends."""
+    wanted: str | None = vm.context.request.get("checkpoint")
+    for held in vm.own_disks:
+        if held.part.format != "qcow2" or not domains.has_data_file(held.entry.handle):
+            continue
+        if wanted or not vm.hold_stopped():
+            raise Failure("inval", f"{held.entry.path.name} has an external data file, which no checkpoint covers",
+                          "back up the stopped VM without --checkpoint, or convert the disk with qemu-img")
+        return None
+    if wanted:
+        return wanted
     try:
         return own.create(f"backup-{number}")
     except (Failure, OSError) as error:
@@ -254,7 +245,7 @@ def back_up(context: Context, vm: Machine, path: Path) -> Json:
     writer = Writer(vm, folder, archive.name_of(number), last if keeps and not context.request.get("full") else None,
                     damage.Trust(vm, series))
     try:
-        checkpoint = context.request.get("checkpoint") or take_checkpoint(vm, own, number)
+        checkpoint = take_checkpoint(vm, own, number)
         writer.write(checkpoint, gaps)
     finally:
         with context.undoing():

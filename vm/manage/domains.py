@@ -18,6 +18,7 @@ BOOT_FILES = {"firmware": "os/loader", "kernel": "os/kernel", "initrd": "os/init
 LIVE_DEVICES, HOST_DEVICES = ("disk", "lease", "interface", "hostdev"), ("hostdev", "filesystem")
 # The elements of a <source> with which the guest sees something else than the file's bytes.
 FILTERS = ("encryption", "slices")
+FEATURES_AT, DATA_FILE = 72, 1 << 2  # the incompatible features in a qcow2 header of version 3, and one of them
 
 
 class OutOfReach(Exception):
@@ -66,6 +67,13 @@ def device_of(disk: ElementTree.Element) -> str:
 def is_read_only(disk: ElementTree.Element) -> bool:
     """A transient disk never changes. While the domain runs, its XML names an overlay, which checkpoints cover."""
     return disk.find("readonly") is not None or disk.find("transient") is not None
+
+
+def has_data_file(qcow2: str) -> bool:
+    """Whether the image keeps its data in another file, which no checkpoint covers."""
+    with open(os.open(qcow2, os.O_RDONLY | os.O_NONBLOCK), "rb", buffering=0) as file:
+        header = os.pread(file.fileno(), FEATURES_AT + 8, 0)
+    return int.from_bytes(header[4:8], "big") >= 3 and bool(int.from_bytes(header[FEATURES_AT:], "big") & DATA_FILE)
 
 
 def has_remote_backing(qcow2: Path) -> bool:
@@ -137,4 +145,6 @@ def main(_: Context, name: str) -> Json:
     xml = read(name)
     disks = {device: os.path.realpath(path) for device, path in domain.lasting_disks(xml).items()}
     state = [str(path) for path in (disks.pop("nvram", None), tpm_state(xml)) if path and os.path.exists(path)]
-    return {"disks": list(disks.values()), "state": state}
+    images = [disks.get(device_of(disk), "") for disk in xml.iterfind("devices/disk/driver[@type='qcow2']/..")]
+    return {"disks": list(disks.values()), "state": state,
+            "with_data_file": [path for path in images if os.path.isfile(path) and has_data_file(path)]}

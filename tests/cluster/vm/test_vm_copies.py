@@ -585,12 +585,15 @@ def test_an_external_data_file_is_read_only_while_nobody_writes_it(hosts, define
     node = host.node
     node.run(["sh", "-ec", f"qemu-img create -f qcow2 -o data_file={place}/b.data {disk} 1M; chmod 666 {place}/b.*"])
     host.virsh("define", define(devices=second_disk(disk)))
+    csvadm(node, "vm", "checkpoint", "create", "web1", "old", "--disk", disk)
+    for verb, name in ("create", "new"), ("revert", "old"):
+        assert "external data file" in refused(node, INVALID, "vm", "checkpoint", verb, "web1", name)
     for number in 1, 2:
         write(node, disk, f"write -P {number} 0 4k")
-        checkpoint = csvadm(node, "vm", "backup", "web1", dest)["checkpoint"]
+        csvadm(node, "vm", "backup", "web1", dest)
         same(node, disk, dest / f"000{number}/disk1.qcow2")
-    assert checkpoints(node, "web1") == [checkpoint]
-    assert "external data file" in refused(node, INVALID, "vm", "backup", "web1", dest, "--checkpoint", checkpoint)
+    assert checkpoints(node, "web1") == ["old"]
+    assert "external data file" in refused(node, INVALID, "vm", "backup", "web1", dest, "--checkpoint", "old")
     host.virsh("start", "web1")
     for options in [], ["--partial"]:
         assert "external data file" in refused(node, INVALID, "vm", "backup", "web1", dest, *options)

@@ -226,6 +226,9 @@ static enum csv_err change(struct csv_ckpt_vm *vm, enum csv_ckpt_action action)
 {
 	bool has_chain = false;
 
+	if (*vm->with_data_file && action != CSV_CKPT_DELETE)
+		return csv_fail(&vm->c->why, CSV_INVAL, "convert it with qemu-img, or name the other disks with --disk",
+				"%s has an external data file, which no checkpoint covers", vm->with_data_file);
 	TRY(check_definition(vm));
 	TRY(csv_ckpt_check_owners(vm, action));
 	for (unsigned i = 0; i < vm->ndisks; i++)

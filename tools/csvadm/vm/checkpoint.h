@@ -61,6 +61,7 @@ struct csv_ckpt_vm {
 	struct csv_call *c;
 	const char *name; /* of the checkpoint; may be NULL for a list */
 	bool only_lists;
+	char with_data_file[160]; /* the start of the path of a domain's qcow2 image whose data lies elsewhere */
 	bool partial, drop_later, thin, no_freeze;
 	bool needs_partial; /* the command would have failed without --partial */
 	bool has_definition; /* its disks have been read from one */

@@ -184,6 +184,8 @@ static bool add_domain_files(struct csv_ckpt_vm *vm, json_t *containers)
 
 		json_array_append_new(is_view ? containers : vm->others, json_string_nocheck(file));
 	}
+	snprintf(vm->with_data_file, sizeof(vm->with_data_file), "%s",
+		 json_string_value(json_array_get(json_object_get(domain, "with_data_file"), 0)) ?: "");
 	if (found)
 		json_array_extend(vm->state, json_object_get(domain, "state"));
 	json_decref(domain);
