@@ -142,7 +142,8 @@ static void close_device(struct csv_mount *m)
 static enum csv_err open_device(struct csv_mount *m, struct csv_why *why)
 {
 	unsigned flags = CSV_BDEV_EXCLUSIVE | (m->opts.readonly ? CSV_BDEV_RDONLY : 0);
-	enum csv_err err = csv_bdev_open_kept(m->opts.lun, flags, CSV_KEEP_MOUNT_BYTES, &m->dev, why);
+	struct csv_keep_config copies = csv_keep_mount_config(m->opts.copies_mib, m->opts.nonvolatile);
+	enum csv_err err = csv_bdev_open_kept_as(m->opts.lun, flags, copies, &m->dev, why);
 
 	if (err == CSV_ROFS && why)
 		snprintf(why->hint, sizeof(why->hint), "make it writable, or mount it with -o ro,lock=local");

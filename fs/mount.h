@@ -69,6 +69,8 @@ struct csv_mount_opts {
 	unsigned path_timeout_ms; /* 0: not given */
 	unsigned outage_ms;	  /* instead of that while no node reaches the LUN; 0: path_timeout was given */
 	unsigned fence_wait_ms;
+	unsigned copies_mib; /* the most memory for copies of unflushed writes (J4); 0: by the host's memory */
+	bool nonvolatile;    /* write_cache=nonvolatile */
 	const char *run_dir;	  /* of csvlockd; NULL: CSV_RUN_DIR or /run/csvfs */
 	const char *log;	  /* file; NULL: standard error */
 	char given[4096];	  /* all of -o as it was given */

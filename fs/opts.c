@@ -16,9 +16,11 @@
 
 #define PATH_TIMEOUT_MAX_S 86400u
 #define FENCE_WAIT_MAX_S 600u
+#define COPIES_MIN_MIB 16u
+#define COPIES_MAX_MIB 16384u
 #define OPTIONS                                                                                                        \
-	"lock=auto|cpg|dlm|local, ro, node=NAME, path_timeout=SECONDS, fence_wait=SECONDS, takeover, nodiscard, "      \
-	"nosuid, nodev, noexec, noatime, sync, log=FILE, run_dir=DIR, foreground"
+	"lock, ro, node, path_timeout, fence_wait, takeover, nodiscard, write_copies, write_cache, nosuid, nodev, "    \
+	"noexec, sync, log, run_dir, foreground"
 
 /* The options that every filesystem has. The last one counts, as mount(8) puts "user,suid" in this order. */
 static const struct {
@@ -64,6 +66,27 @@ static enum csv_err seconds_option(const char *name, const char *value, unsigned
 		return csv_fail(why, CSV_USAGE, "give whole seconds", "%s=%.40s is not a number from %u to %u", name,
 				value, least, most);
 	*ms = (unsigned)s * 1000;
+	return CSV_OK;
+}
+
+static enum csv_err copies_option(struct csv_mount_opts *o, const char *value, struct csv_why *why)
+{
+	uint64_t mib;
+
+	if (!csv_number(value, COPIES_MIN_MIB, COPIES_MAX_MIB, &mib))
+		return csv_fail(why, CSV_USAGE, "give whole MiB, without a unit",
+				"write_copies=%.40s is not a number from %u to %u", value, COPIES_MIN_MIB,
+				COPIES_MAX_MIB);
+	o->copies_mib = (unsigned)mib;
+	return CSV_OK;
+}
+
+static enum csv_err cache_option(struct csv_mount_opts *o, const char *value, struct csv_why *why)
+{
+	o->nonvolatile = !strcmp(value, "nonvolatile");
+	if (!o->nonvolatile && strcmp(value, "auto") != 0)
+		return csv_fail(why, CSV_USAGE, "use write_cache=auto or write_cache=nonvolatile",
+				"unknown kind of write cache %.40s", value);
 	return CSV_OK;
 }
 
@@ -137,6 +160,10 @@ static enum csv_err one_option(struct csv_mount_opts *o, char *opt, struct csv_w
 	}
 	if (!strcmp(opt, "fence_wait") && value)
 		return seconds_option(opt, value, 0, FENCE_WAIT_MAX_S, &o->fence_wait_ms, why);
+	if (!strcmp(opt, "write_copies") && value)
+		return copies_option(o, value, why);
+	if (!strcmp(opt, "write_cache") && value)
+		return cache_option(o, value, why);
 	if (!strcmp(opt, "node") && value) {
 		if (!*value || strlen(value) > CSV_NODENAME_MAX)
 			return csv_fail(why, CSV_USAGE, "at most 63 bytes", "node name is empty or too long");
@@ -189,8 +216,8 @@ static enum csv_err keep_given(struct csv_mount_opts *o, const char *list, struc
 	return CSV_OK;
 }
 
-/* Release 0.2.0 refuses a saved state with columns that it does not know, so these two are not saved. */
-void csv_opts_restore_waits(struct csv_mount_opts *o)
+/* Release 0.2.0 refuses a saved state with columns that it does not know, so these are not saved. */
+void csv_opts_restore_unsaved(struct csv_mount_opts *o)
 {
 	char list[sizeof(o->given)], *save = NULL;
 
@@ -198,7 +225,8 @@ void csv_opts_restore_waits(struct csv_mount_opts *o)
 	o->fence_wait_ms = CSV_FENCE_WAIT_MS;
 	snprintf(list, sizeof(list), "%s", o->given);
 	for (char *p = strtok_r(list, ",", &save); p; p = strtok_r(NULL, ",", &save))
-		if (!strncmp(p, "path_timeout=", 13) || !strncmp(p, "fence_wait=", 11))
+		if (!strncmp(p, "path_timeout=", 13) || !strncmp(p, "fence_wait=", 11) ||
+		    !strncmp(p, "write_copies=", 13) || !strncmp(p, "write_cache=", 12))
 			one_option(o, p, NULL);
 }
 
@@ -261,6 +289,10 @@ static const char *fixed_change(const struct csv_mount_opts *now, const struct c
 		return "path_timeout";
 	if (to->fence_wait_ms != now->fence_wait_ms)
 		return "fence_wait";
+	if (to->copies_mib != now->copies_mib)
+		return "write_copies";
+	if (to->nonvolatile != now->nonvolatile)
+		return "write_cache";
 	if (to->no_discard != now->no_discard)
 		return "discard";
 	if (strcmp(to->node, now->node))

@@ -6,8 +6,8 @@
 
 /* csvfs LUN DIR [-o OPTIONS] [-f]. CSV_USAGE with *why on anything else. */
 enum csv_err csv_opts_parse(int argc, char **argv, struct csv_mount_opts *o, struct csv_why *why);
-/* Sets outage_ms and fence_wait_ms from `given`, for options that a reload or a crash has passed on. */
-void csv_opts_restore_waits(struct csv_mount_opts *o);
+/* Sets the members that a reload or a crash does not pass on from `given`, which it does. */
+void csv_opts_restore_unsaved(struct csv_mount_opts *o);
 /*
  * The MS_* flags that `list`, the options of a remount, asks for. `engine` is the name of the lock engine in use. Takes
  * `list` apart. Errors: USAGE; NOTSUP and ROFS for a change that needs a new mount.

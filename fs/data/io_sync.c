@@ -153,7 +153,9 @@ static void report_cache(struct csv_data *d)
 		csv_info("the LUN may have lost its write cache; %llu bytes of unflushed writes were sent again",
 			 (unsigned long long)(st.resent - d->resent_logged));
 	d->resent_logged = st.resent;
-	if (st.write_through != d->write_through_logged)
+	if (st.nonvolatile && !d->write_through_logged)
+		csv_info("the LUN's write cache is declared non-volatile; writes are not kept in memory");
+	else if (st.write_through != d->write_through_logged)
 		csv_info("the LUN's write cache is %s", st.write_through ? "off; writes are not kept in memory"
 									 : "on; unflushed writes are kept in memory");
 	d->write_through_logged = st.write_through;

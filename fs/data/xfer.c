@@ -190,6 +190,7 @@ static void piece_submit(struct csv_xfer *x, struct csv_piece *p, enum csv_io_op
 		.len = to - from,
 		.done = piece_done,
 		.arg = x,
+		.owner = x->req->file->ref.ino,
 	};
 	err = piece_place(x, p, from, to, used);
 	atomic_fetch_add(&x->left, 1);

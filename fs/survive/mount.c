@@ -81,7 +81,7 @@ enum csv_err reload_head_restore(struct reload_head *head, struct csv_state *s)
 	head->opts.lun = head->lun;
 	head->opts.run_dir = *head->run_dir ? head->run_dir : NULL;
 	head->opts.log = *head->log ? head->log : NULL;
-	csv_opts_restore_waits(&head->opts);
+	csv_opts_restore_unsaved(&head->opts);
 	return err;
 }
 

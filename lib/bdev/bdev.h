@@ -55,6 +55,7 @@ struct csv_io {
 	void (*done)(struct csv_io *io, enum csv_err err);
 	void *arg;                /* the caller's */
 	void *priv[4];            /* the device's while in flight */
+	uint64_t owner;           /* write: the file whose share of the copies it uses (bdev_keep.h); 0: none */
 };
 
 struct csv_bdev_geometry {
@@ -242,6 +243,7 @@ struct csv_bdev {
 	int stopped;              /* csv_bdev_stop() */
 	_Atomic enum csv_cache_mode cache_mode; /* the last answer to csv_lu_cache_mode() */
 	_Atomic bool drops_flushes; /* the kernel may drop them; csvfs then sends its own, unless the cache is off */
+	bool takes_unstable;      /* nothing on the way to the LUN fails if a write's memory changes in flight */
 	struct csv_bdev_full *full; /* NULL: nobody waits for space */
 };
 

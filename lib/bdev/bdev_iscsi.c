@@ -401,6 +401,7 @@ static struct iscsi_dev *create(unsigned flags)
 	if (!d)
 		return NULL;
 	d->dev.ops = &iscsi_ops;
+	d->dev.takes_unstable = true; /* it negotiates no data digest, and a socket reads each byte once */
 	d->rdonly = flags & CSV_BDEV_RDONLY;
 	pthread_mutex_init(&d->lock, NULL);
 	pthread_mutex_init(&d->session, NULL);

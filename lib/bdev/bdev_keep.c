@@ -5,7 +5,6 @@
 
 #include "lib/base/thread.h"
 #include "lib/bdev/keep_impl.h"
-#include "lib/scsi/lu.h"
 
 static struct csv_bdev *below_of(struct csv_bdev *dev)
 {
@@ -120,12 +119,12 @@ static struct csv_bdev_ops ops_over(const struct csv_bdev_ops *below)
 	};
 }
 
-enum csv_err csv_bdev_keep(struct csv_bdev *below, size_t bytes, struct csv_bdev **dev)
+enum csv_err csv_bdev_keep_as(struct csv_bdev *below, struct csv_keep_config config, struct csv_bdev **dev)
 {
 	struct keep_dev *k = calloc(1, sizeof(*k));
 	enum csv_cache_mode mode;
 
-	if (!k || keep_store_init(&k->store, bytes, csv_bdev_inherited.crashed) != CSV_OK) {
+	if (!k || keep_store_init(&k->store, config.most, csv_bdev_inherited.crashed) != CSV_OK) {
 		free(k);
 		return CSV_NOMEM;
 	}
@@ -136,7 +135,10 @@ enum csv_err csv_bdev_keep(struct csv_bdev *below, size_t bytes, struct csv_bdev
 	memcpy(k->dev.lun_id, below->lun_id, sizeof(k->dev.lun_id));
 	k->below = below;
 	k->generation = csv_bdev_generation(below);
-	mode = csv_lu_cache_mode(below);
+	keep_budget_init(&k->budget, config.least / KEEP_PAGE, k->store.room, k->store.used);
+	k->largest = k->budget.least / 2;
+	k->nonvolatile = config.nonvolatile;
+	mode = keep_cache_mode(k);
 	k->write_through = mode == CSV_CACHE_OFF;
 	k->unsure = mode == CSV_CACHE_UNKNOWN;
 	if (csv_bdev_inherited.crashed)
@@ -153,16 +155,27 @@ enum csv_err csv_bdev_keep(struct csv_bdev *below, size_t bytes, struct csv_bdev
 	return CSV_OK;
 }
 
-enum csv_err csv_bdev_open_kept(const char *lun, unsigned flags, size_t bytes, struct csv_bdev **dev,
-				struct csv_why *why)
+enum csv_err csv_bdev_open_kept_as(const char *lun, unsigned flags, struct csv_keep_config config,
+				   struct csv_bdev **dev, struct csv_why *why)
 {
 	enum csv_err err = csv_bdev_open(lun, flags, dev, why);
 
-	if (err != CSV_OK || (flags & CSV_BDEV_RDONLY) || csv_bdev_keep(*dev, bytes, dev) == CSV_OK)
+	if (err != CSV_OK || (flags & CSV_BDEV_RDONLY) || csv_bdev_keep_as(*dev, config, dev) == CSV_OK)
 		return err;
 	csv_bdev_close(*dev);
 	*dev = NULL;
 	return csv_fail(why, CSV_NOMEM, NULL, "not enough memory to open %.150s", lun);
+}
+
+enum csv_err csv_bdev_keep(struct csv_bdev *below, size_t bytes, struct csv_bdev **dev)
+{
+	return csv_bdev_keep_as(below, (struct csv_keep_config){ .least = bytes, .most = bytes }, dev);
+}
+
+enum csv_err csv_bdev_open_kept(const char *lun, unsigned flags, size_t bytes, struct csv_bdev **dev,
+				struct csv_why *why)
+{
+	return csv_bdev_open_kept_as(lun, flags, (struct csv_keep_config){ .least = bytes, .most = bytes }, dev, why);
 }
 
 struct csv_keep_status csv_bdev_keep_status(struct csv_bdev *dev)
@@ -174,6 +187,8 @@ struct csv_keep_status csv_bdev_keep_status(struct csv_bdev *dev)
 		return st;
 	pthread_mutex_lock(&k->lock);
 	st.kept = (uint64_t)k->store.used * KEEP_PAGE;
+	st.budget = (uint64_t)k->budget.limit * KEEP_PAGE;
+	st.nonvolatile = k->nonvolatile;
 	st.resent = k->resent;
 	st.write_through = k->write_through;
 	st.had_error = k->had_error;

@@ -22,7 +22,12 @@
  * A write-through LUN needs no copies, but its setting can change without notice.  So writes without a copy count as
  * durable only after a flush, or after the LUN has said again that it has no cache; it is asked once a second.  If it
  * turns up with a cache after a possible loss, such writes may be gone, and the device fails for good.  A flush or FUA
- * that the kernel drops does not count.
+ * that the kernel drops does not count.  A LUN whose cache is declared non-volatile counts as write-through for good.
+ * Its flushes are still sent, and its writes wait for the check of F9 like all that have no copy.
+ *
+ * A write whose memory may change is sent from its copy, so that the LUN and the copy agree.  If no copy is to be kept,
+ * and the device below can bear it, it is sent from that memory.  Should it need a copy after all when it ends, nobody
+ * knows what the LUN has got.  So it is not answered, but copied and sent again.
  */
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -34,7 +39,6 @@
 #include "lib/scsi/lu.h"
 
 #define TICK_NS 1000000000ull
-#define SHRINK_TICKS 30u /* guests write in bursts, and each fresh page costs a page fault */
 #define LARGE_PAGES 16u	 /* a smaller write is copied faster than its submission could be hastened */
 #define FLUSH_TRIES 32u	 /* a target that loses its cache at every flush will never take these writes */
 
@@ -57,9 +61,24 @@ static bool modifies(const struct keep_req *req)
 	return req->io.op == CSV_IO_WRITE || req->io.op == CSV_IO_DISCARD;
 }
 
-static bool has_room(const struct keep_dev *k, size_t pages)
+static size_t held(const struct keep_dev *k)
 {
-	return k->store.used + k->reserved + pages <= k->store.room;
+	return k->store.used + k->reserved;
+}
+
+static bool in_share(struct keep_dev *k, const struct keep_req *req)
+{
+	const struct keep_share *share;
+
+	if (!req->pages || !req->io.owner)
+		return true;
+	share = keep_store_share(&k->store, req->io.owner);
+	return keep_budget_in_share(&k->budget, held(k), share->used + share->reserved);
+}
+
+static bool has_room(struct keep_dev *k, const struct keep_req *req)
+{
+	return keep_budget_has_room(&k->budget, held(k), req->pages) && in_share(k, req);
 }
 
 /* Adds `change` to the count of each zone that the request touches.  Returns whether any of them is not 0 then. */
@@ -89,13 +108,21 @@ static bool overlaps_inflight(struct keep_dev *k, const struct keep_req *req)
 	return false;
 }
 
+/* One that waits for its share holds up only its owner's writes, for it could not use the room that others leave. */
+static bool takes_room_of(struct keep_dev *k, const struct keep_req *req, const struct keep_req *earlier)
+{
+	if (earlier->over_share && earlier->io.owner == req->io.owner)
+		return true;
+	return !keep_budget_has_room(&k->budget, held(k), earlier->pages + req->pages) && in_share(k, earlier);
+}
+
 /* A write may pass an earlier one, unless it would take the room or the sectors for which that one waits. */
 static bool would_starve_earlier(struct keep_dev *k, const struct keep_req *req)
 {
 	csv_list_each(struct keep_req, r, &k->waiting, link) {
 		if (r == req)
 			break;
-		if (modifies(r) && (!has_room(k, r->pages + req->pages) || overlap(&r->io, &req->io)))
+		if (modifies(r) && (takes_room_of(k, req, r) || overlap(&r->io, &req->io)))
 			return true;
 	}
 	return false;
@@ -107,8 +134,7 @@ static bool may_send(struct keep_dev *k, const struct keep_req *req)
 		return false;
 	if (req->io.op == CSV_IO_FLUSH)
 		return !k->behind;
-	return !modifies(req) ||
-	       (has_room(k, req->pages) && !overlaps_inflight(k, req) && !would_starve_earlier(k, req));
+	return !modifies(req) || (has_room(k, req) && !overlaps_inflight(k, req) && !would_starve_earlier(k, req));
 }
 
 /* Why the request is to fail without being sent, if it is. */
@@ -123,7 +149,7 @@ static enum csv_err refusal(struct keep_dev *k, const struct keep_req *req)
 static void fail_dependents(struct keep_dev *k, enum csv_err err)
 {
 	csv_list_each(struct keep_req, req, &k->waiting, link) {
-		if (req->io.op == CSV_IO_FLUSH || !has_room(k, req->pages))
+		if (req->io.op == CSV_IO_FLUSH || !has_room(k, req))
 			req->err = err;
 	}
 }
@@ -144,7 +170,7 @@ static bool is_final(const struct keep_dev *k, const struct csv_io *io)
 static void send_unlock(struct keep_dev *k, struct keep_req *req)
 {
 	bool unstable = req->io.flags & CSV_IO_UNSTABLE, large = req->pages >= LARGE_PAGES;
-	bool stages = req->pages && (unstable || !k->write_through || k->unsure);
+	bool stages = req->pages && (req->must_copy || !k->write_through || k->unsure);
 	bool fills_later = stages && !unstable && large;
 	struct iovec *copy = (struct iovec *)(req + 1);
 
@@ -152,8 +178,14 @@ static void send_unlock(struct keep_dev *k, struct keep_req *req)
 		keep_store_stage(&k->store, &req->io, &req->staged);
 	atomic_init(&req->parts, 1u + fills_later);
 	k->inflight++;
+	req->share = keep_store_share(&k->store, req->pages ? req->io.owner : 0);
+	req->share->reserved += req->pages;
 	k->reserved += req->pages;
+	CSV_ASSERT(held(k) <= k->budget.limit);
+	req->over_share = false;
 	req->covers = k->seq;
+	req->written = k->written;
+	req->sent_ns = req->io.op == CSV_IO_FLUSH ? csv_mono_ns() : 0;
 	req->io.flags |= is_final(k, &req->io) ? CSV_IO_FINAL : 0;
 	req->dropped = k->write_through && !k->unsure && k->below->drops_flushes;
 	if (modifies(req)) {
@@ -200,22 +232,36 @@ static void write_notes(struct keep_dev *k)
 	atomic_store_explicit(&k->store.notes->unconfirmed, k->suspect || has_unconfirmed(k), memory_order_release);
 }
 
-static void wrote(struct keep_dev *k, struct keep_req *req)
+static void keep_copy(struct keep_dev *k, struct keep_req *req)
+{
+	keep_store_put(&k->store, &req->io, k->seq, &req->staged);
+	k->written += req->pages;
+	k->want_flush |= keep_budget_wants_flush(&k->budget, k->store.used, req->io.owner ? req->share->used : 0);
+}
+
+/* False: the write has to be made again, from a copy. */
+static bool wrote(struct keep_dev *k, struct keep_req *req)
 {
 	bool fua = req->io.flags & CSV_IO_FUA;
+	bool needs_copy = !fua && !(req->io.flags & CSV_IO_FINAL && k->write_through && !k->unsure && !cache_lost(k));
 
+	if (needs_copy && req->io.flags & CSV_IO_UNSTABLE && csv_list_empty(&req->staged) && req->pages) {
+		CSV_ASSERT(!req->must_copy);
+		req->must_copy = true;
+		return false;
+	}
 	k->seq++;
 	if (fua && !req->dropped) {
 		keep_store_drop_range(&k->store, req->io.off, req->io.len);
-	} else if (fua || (req->io.flags & CSV_IO_FINAL && k->write_through && !k->unsure && !cache_lost(k))) {
+	} else if (!needs_copy) {
 		keep_store_drop_range(&k->store, req->io.off, req->io.len);
 		k->unkept = k->seq;
 		k->want_flush |= !k->write_through;
 		write_notes(k);
 	} else {
-		keep_store_put(&k->store, &req->io, k->seq, &req->staged);
-		k->want_flush |= k->store.used > k->store.room / 2;
+		keep_copy(k, req);
 	}
+	return true;
 }
 
 /* False: the flush proves nothing, and has to be made again. */
@@ -232,6 +278,7 @@ static bool flushed(struct keep_dev *k, struct keep_req *req, enum csv_err *err)
 	if (req->dropped && !k->write_through)
 		return false;
 	keep_store_drop_until(&k->store, req->covers);
+	keep_budget_flushed(&k->budget, csv_mono_ns() - req->sent_ns, k->written - req->written, held(k));
 	if (k->confirmed < req->covers && !req->dropped)
 		k->confirmed = req->covers;
 	write_notes(k);
@@ -254,6 +301,7 @@ static void part_done(struct keep_req *req)
 		count_zones(k, io, -1);
 	k->inflight--;
 	k->reserved -= req->pages;
+	req->share->reserved -= req->pages;
 	switch (io->op) {
 	case CSV_IO_READ:
 		if (err == CSV_OK)
@@ -261,7 +309,7 @@ static void part_done(struct keep_req *req)
 		break;
 	case CSV_IO_WRITE:
 		if (err == CSV_OK)
-			wrote(k, req);
+			over = wrote(k, req);
 		keep_store_unstage(&k->store, &req->staged);
 		break;
 	case CSV_IO_DISCARD:
@@ -301,11 +349,12 @@ static void init_request(struct keep_dev *k, struct keep_req *req, struct csv_io
 	if (req->io.op != CSV_IO_WRITE)
 		return;
 	/* Room frees up by halves, so a larger write might wait for ever.  It is made durable instead. */
-	if (keep_store_need(&req->io) > k->store.room / 2)
+	if (keep_store_need(&req->io) > k->largest)
 		req->io.flags |= CSV_IO_FUA;
 	if (!(req->io.flags & CSV_IO_FUA) || req->io.flags & CSV_IO_UNSTABLE)
 		req->pages = keep_store_need(&req->io);
-	CSV_ASSERT(req->pages <= k->store.room / 2);
+	req->must_copy = req->io.flags & CSV_IO_UNSTABLE && !k->below->takes_unstable;
+	CSV_ASSERT(req->pages <= k->largest);
 }
 
 void keep_submit(struct csv_bdev *dev, struct csv_io *io)
@@ -342,6 +391,7 @@ void keep_submit(struct csv_bdev *dev, struct csv_io *io)
 	} else if (may_send(k, req)) {
 		send_unlock(k, req);
 	} else {
+		req->over_share = !in_share(k, req);
 		csv_list_push_back(&k->waiting, &req->link);
 		pthread_cond_signal(&k->wake);
 		pthread_mutex_unlock(&k->lock);
@@ -350,13 +400,21 @@ void keep_submit(struct csv_bdev *dev, struct csv_io *io)
 
 /* ---- the thread; lock held, but released for every wait ----------------------------------------- */
 
+/* It asks in any case, because a kernel disk needs the answer to decide which flushes it sends itself. */
+enum csv_cache_mode keep_cache_mode(const struct keep_dev *k)
+{
+	enum csv_cache_mode mode = csv_lu_cache_mode(k->below);
+
+	return k->nonvolatile ? CSV_CACHE_OFF : mode;
+}
+
 static void ask_cache_mode(struct keep_dev *k)
 {
 	uint64_t seq = k->seq;
 	enum csv_cache_mode mode;
 
 	pthread_mutex_unlock(&k->lock);
-	mode = csv_lu_cache_mode(k->below);
+	mode = keep_cache_mode(k);
 	pthread_mutex_lock(&k->lock);
 	k->unsure = mode == CSV_CACHE_UNKNOWN;
 	if (k->unsure)
@@ -424,7 +482,7 @@ static bool serve_waiting(struct keep_dev *k)
 			resend(k);
 			return true;
 		}
-		k->want_flush |= k->store.used && !has_room(k, req->pages);
+		k->want_flush |= k->store.used && !has_room(k, req);
 	}
 	return false;
 }
@@ -446,8 +504,8 @@ static bool step(struct keep_dev *k)
 /* Once a second.  `idle`: for how many ticks nothing has been written. */
 static void tick(struct keep_dev *k, unsigned idle)
 {
-	if (idle >= SHRINK_TICKS)
-		keep_store_shrink(&k->store);
+	keep_budget_tick(&k->budget, held(k));
+	keep_store_tick(&k->store);
 	if (k->closing || csv_bdev_stopped(&k->dev))
 		return;
 	if (k->suspect || (k->unsure && !idle) || (k->write_through && has_unconfirmed(k)))

@@ -14,16 +14,19 @@
 
 #define SECTOR 512u
 #define ALIGNMENT 65536u /* the largest page size */
-#define NOTES_BYTES 64u
+#define WORD_BYTES ((size_t)64 * KEEP_PAGE) /* the pages of one word of `taken` */
+#define RELEASE_WORDS 128u /* for each tick, because writes wait meanwhile */
+#define SHARE_PROBES 16u
 #define SEND_BYTES (1u << 20) /* size of the buffer in which neighbouring copies are joined for sending */
 
-/* A successor uses only the last three. */
+/* A successor uses only `number`, `seq` and `valid`. */
 struct keep_page {
 	struct csv_list link;	/* by_age, or the list of a staged write */
 	struct keep_page *next; /* in its hash chain */
 	uint64_t number;	/* offset on the LUN / KEEP_PAGE */
 	uint64_t seq;		/* of the last write to it */
 	_Atomic unsigned valid; /* one bit for each sector that it holds; 0 while it is unused */
+	unsigned share;		/* index of the entry that counts it while it is in use */
 };
 
 /* ---- pages ---------------------------------------------------------------------------------- */
@@ -66,7 +69,9 @@ static struct keep_page *take_page(struct keep_store *s, size_t index)
 {
 	CSV_ASSERT(index <= s->room);
 	s->taken[index / 64] |= 1ull << index % 64;
-	s->touched = true;
+	s->ticks_left[index / 64] = KEEP_UNUSED_TICKS;
+	if (s->notes->words <= index / 64)
+		s->notes->words = index / 64 + 1; /* C3: before the page is valid */
 	return &s->pages[index];
 }
 
@@ -93,11 +98,13 @@ static void drop_page(struct keep_store *s, struct keep_page *p)
 	set_link(link_to(s, p->number), p->next);
 	csv_list_del(&p->link);
 	free_page(s, p);
+	CSV_ASSERT(s->shares[p->share].used > 0);
+	s->shares[p->share].used--;
 	s->used--;
 }
 
 /* It drops an older page of the same place.  Their chain is never empty meanwhile. */
-static void add_page(struct keep_store *s, struct keep_page *p)
+static void add_page(struct keep_store *s, struct keep_page *p, unsigned share)
 {
 	struct keep_page **link = link_to(s, p->number), *old = *link;
 
@@ -107,6 +114,8 @@ static void add_page(struct keep_store *s, struct keep_page *p)
 		drop_page(s, old);
 	CSV_ASSERT(s->used < s->room);
 	csv_list_push_back(&s->by_age, &p->link);
+	p->share = share;
+	s->shares[share].used++;
 	s->used++;
 }
 
@@ -137,27 +146,36 @@ static size_t aligned(size_t size)
 }
 
 /* The pool has one page more than `room`, for put_page(). */
-static size_t index_size(const struct keep_store *s)
+static size_t pool_words(const struct keep_store *s)
 {
-	return aligned(NOTES_BYTES + (s->room + 1) * sizeof(struct keep_page));
+	return s->room / 64 + 1;
 }
 
-static size_t data_size(const struct keep_store *s)
+static size_t index_size(const struct keep_store *s)
 {
-	return aligned((s->room + 1) * KEEP_PAGE);
+	return aligned(pool_words(s) * 64 * sizeof(struct keep_page));
+}
+
+static size_t region_size(const struct keep_store *s)
+{
+	return index_size(s) + pool_words(s) * WORD_BYTES;
 }
 
 /* A crash in put_page() can leave two pages for one place. */
 static void inherit_pages(struct keep_store *s)
 {
-	for (size_t i = 0; i <= s->room; i++) {
+	size_t words = s->notes->words;
+
+	CSV_ASSERT(words <= pool_words(s));
+	memset(s->ticks_left, KEEP_UNUSED_TICKS, words);
+	for (size_t i = 0; i < words * 64; i++) {
 		struct keep_page *p = &s->pages[i];
 		struct keep_page *twin = p->valid ? *link_to(s, p->number) : NULL;
 
 		if (twin && twin->seq >= p->seq)
 			set_valid(p, 0);
 		if (p->valid)
-			add_page(s, take_page(s, i));
+			add_page(s, take_page(s, i), 0);
 	}
 	csv_list_each(struct keep_page, page, &s->by_age, link)
 		page->seq = 1;
@@ -165,37 +183,82 @@ static void inherit_pages(struct keep_store *s)
 
 enum csv_err keep_store_init(struct keep_store *s, size_t bytes, bool inherit)
 {
-	*s = (struct keep_store){ .room = bytes / KEEP_PAGE };
+	*s = (struct keep_store){ .notes = csv_shm_map("kept-notes", sizeof(*s->notes), NULL) };
+	if (!s->notes)
+		return CSV_NOMEM;
+	if (!s->notes->room)
+		s->notes->room = bytes / KEEP_PAGE;
+	s->room = s->notes->room;
 	csv_list_init(&s->by_age);
-	s->notes = csv_shm_map("kept", index_size(s) + data_size(s), NULL);
+	s->pages = csv_shm_map("kept", region_size(s), NULL);
 	s->hash = calloc(s->room, sizeof(struct keep_page *));
-	s->taken = calloc(s->room / 64 + 1, sizeof(*s->taken));
-	if (!s->notes || !s->hash || !s->taken) {
+	s->taken = calloc(pool_words(s), sizeof(*s->taken));
+	s->ticks_left = calloc(pool_words(s), sizeof(*s->ticks_left));
+	s->shares = calloc(KEEP_SHARES, sizeof(*s->shares));
+	if (!s->pages || !s->hash || !s->taken || !s->ticks_left || !s->shares) {
 		keep_store_destroy(s);
 		return CSV_NOMEM;
 	}
-	s->pages = (void *)((char *)s->notes + NOTES_BYTES);
-	s->data = (unsigned char *)s->notes + index_size(s);
-	if (inherit)
+	s->data = (unsigned char *)s->pages + index_size(s);
+	if (inherit) {
 		inherit_pages(s);
-	else
-		csv_shm_clear(s->notes, index_size(s));
+		return CSV_OK;
+	}
+	csv_shm_clear(s->pages, region_size(s));
+	s->notes->words = 0;
+	s->notes->unconfirmed = s->notes->lost = false;
 	return CSV_OK;
 }
 
 void keep_store_destroy(struct keep_store *s)
 {
-	csv_shm_unmap(s->notes, index_size(s) + data_size(s));
+	csv_shm_unmap(s->pages, region_size(s));
+	csv_shm_unmap(s->notes, sizeof(*s->notes));
 	free(s->hash);
 	free(s->taken);
+	free(s->ticks_left);
+	free(s->shares);
 }
 
-void keep_store_shrink(struct keep_store *s)
+/* Writes take the lowest free pages, so the memory that a burst has needed falls out of use even on a busy mount. */
+void keep_store_tick(struct keep_store *s)
 {
-	if (s->used || s->staged || !s->touched)
-		return;
-	csv_shm_clear(s->data, data_size(s));
-	s->touched = false;
+	size_t before = s->notes->words, words = 0, released = 0, index_used;
+
+	for (size_t i = 0; i < before; i++) {
+		if (!s->taken[i] && s->ticks_left[i] > 1) {
+			s->ticks_left[i]--;
+		} else if (!s->taken[i] && s->ticks_left[i] && released++ < RELEASE_WORDS) {
+			csv_shm_clear(s->data + i * WORD_BYTES, WORD_BYTES);
+			s->ticks_left[i] = 0;
+		}
+		CSV_ASSERT(s->ticks_left[i] || !s->taken[i]);
+		if (s->ticks_left[i])
+			words = i + 1;
+	}
+	index_used = aligned(words * 64 * sizeof(struct keep_page));
+	if (words < before && index_used < index_size(s))
+		csv_shm_clear((char *)s->pages + index_used, index_size(s) - index_used);
+	s->notes->words = words;
+}
+
+struct keep_share *keep_store_share(struct keep_store *s, uint64_t owner)
+{
+	size_t first = 1 + (owner * 0x9e3779b97f4a7c15ull >> 32) % (KEEP_SHARES - SHARE_PROBES);
+	struct keep_share *vacant = NULL;
+
+	if (!owner)
+		return s->shares;
+	for (struct keep_share *share = s->shares + first; share < s->shares + first + SHARE_PROBES; share++) {
+		if (share->owner == owner)
+			return share;
+		if (!vacant && !share->used && !share->reserved)
+			vacant = share;
+	}
+	if (!vacant)
+		return &s->shares[first];
+	vacant->owner = owner;
+	return vacant;
 }
 
 /* ---- requests ------------------------------------------------------------------------------- */
@@ -279,7 +342,7 @@ void keep_store_unstage(struct keep_store *s, struct csv_list *staged)
 
 /* C3: a sector's copy is never overwritten.  Another page takes its page's place when it is complete. */
 static void put_page(struct keep_store *s, uint64_t number, const struct csv_io *write, uint64_t seq,
-		     struct keep_page *filled)
+		     unsigned share, struct keep_page *filled)
 {
 	struct keep_page *old = *link_to(s, number), *p = filled;
 	unsigned had = old ? old->valid : 0, bits = sectors_in(number, write->off, write->len);
@@ -302,13 +365,15 @@ static void put_page(struct keep_store *s, uint64_t number, const struct csv_io 
 		csv_list_push_back(&s->by_age, &p->link);
 		return;
 	}
-	add_page(s, p);
+	add_page(s, p, share);
 }
 
 void keep_store_put(struct keep_store *s, const struct csv_io *write, uint64_t seq, struct csv_list *staged)
 {
+	unsigned share = (unsigned)(keep_store_share(s, write->owner) - s->shares);
+
 	for (size_t i = 0; i < pages_in(write->off, write->len); i++)
-		put_page(s, write->off / KEEP_PAGE + i, write, seq, next_staged(s, staged));
+		put_page(s, write->off / KEEP_PAGE + i, write, seq, share, next_staged(s, staged));
 }
 
 bool keep_store_may_have(const struct keep_store *s, const struct csv_io *read)

@@ -13,32 +13,49 @@
 #include "lib/bdev/bdev.h"
 
 #define KEEP_PAGE 4096u
+#define KEEP_SHARES 4096u
+#define KEEP_UNUSED_TICKS 30u /* guests write in bursts, and each fresh page costs a page fault */
 
 struct keep_page;
 
-/* What the device tells a successor about the writes that have no copy. */
+/* What a successor needs beside the copies. */
 struct keep_notes {
-	_Atomic bool unconfirmed, lost;
+	_Atomic bool unconfirmed, lost; /* the device's, about the writes that have no copy */
+	_Atomic size_t room;            /* the host's memory, from which it follows, can change */
+	_Atomic size_t words;           /* no page beyond so many words of `taken` holds a copy, or takes memory */
+};
+
+/* The pages of one owner (csv_io.owner).  Another owner may get the entry while both counts are 0. */
+struct keep_share {
+	uint64_t owner;
+	size_t used;     /* copies that it was the last to write */
+	size_t reserved; /* the device's: promised to its writes in flight */
 };
 
 struct keep_store {
 	size_t room, used;       /* pages */
 	size_t staged;           /* pages that writes in flight are filling */
-	bool touched;            /* a page has been used since the last shrink */
-	struct keep_notes *notes; /* these three: one region; the kernel provides memory only for what is touched */
-	struct keep_page *pages;
+	struct keep_notes *notes;
+	struct keep_page *pages; /* these two: one region; the kernel provides memory only for what is touched */
 	unsigned char *data;
 	struct keep_page **hash; /* `room` chains */
 	struct csv_list by_age;  /* pages in use, the least recently written first */
 	uint64_t *taken;         /* a bit for each page that is in use or staged */
-	size_t full_words;       /* so many words at its start have no free page */
+	uint8_t *ticks_left;     /* for each word of `taken`: until its memory is given back; 0: it has none */
+	size_t full_words;       /* so many words at the start of `taken` have no free page */
+	struct keep_share *shares; /* KEEP_SHARES.  The first is for writes without an owner, and inherited copies */
 };
 
-/* With `inherit` it starts with a predecessor's copies, all with `seq` 1.  NOMEM. */
+/*
+ * With `inherit` it starts with a predecessor's copies, all with `seq` 1.  `bytes` counts only for the first store in
+ * this shared memory.  NOMEM.
+ */
 enum csv_err keep_store_init(struct keep_store *s, size_t bytes, bool inherit);
 void keep_store_destroy(struct keep_store *s);
-/* Gives the memory of an empty store back to the system. */
-void keep_store_shrink(struct keep_store *s);
+/* Once a second.  Gives memory back to the system that has not been used for KEEP_UNUSED_TICKS. */
+void keep_store_tick(struct keep_store *s);
+/* The owner's entry, which may be new.  If the table is crowded, two owners can get the same one. */
+struct keep_share *keep_store_share(struct keep_store *s, uint64_t owner);
 
 /* The most pages that this write can need. */
 size_t keep_store_need(const struct csv_io *write);

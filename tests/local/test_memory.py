@@ -5,10 +5,21 @@ import re
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from conftest import ROOT
 
 JOURNAL_MIB = 16  # of the fixture's volume
 COPIES_MIB = 64   # for unflushed writes
+
+
+@pytest.fixture(name="mnt")
+def _mnt(volume):
+    """The default for the copies depends on the host."""
+    volume.mount(f"write_copies={COPIES_MIB}")
+    yield volume.mnt
+    volume.umount()
+    volume.check()
 
 
 def peak_mib(volume):
@@ -17,7 +28,7 @@ def peak_mib(volume):
 
 def documented_mib():
     fixed, factor = re.search(r"csvfs +<= +(\d+) MiB \+ (\d+) x", (ROOT / "docs" / "LIMITS.md").read_text()).groups()
-    return int(fixed) + int(factor) * JOURNAL_MIB
+    return int(fixed) + int(factor) * JOURNAL_MIB + COPIES_MIB
 
 
 def test_work_beyond_the_caches_takes_no_more_memory(volume, mnt):

@@ -130,7 +130,7 @@ static void target_close(struct csv_bdev *unused)
 	pthread_mutex_destroy(&t.lock);
 }
 
-static int start(bool write_through)
+static int start_as(bool write_through, struct csv_keep_config config)
 {
 	static const struct csv_bdev_ops ops = {
 		.name = "target", .submit = target_submit, .scsi = target_scsi, .close = target_close
@@ -144,7 +144,22 @@ static int start(bool write_through)
 	t.hold = -1;
 	t.write_through = write_through;
 	pthread_mutex_init(&t.lock, NULL);
-	return csv_bdev_keep(&t.dev, ROOM, &dev) != CSV_OK;
+	return csv_bdev_keep_as(&t.dev, config, &dev) != CSV_OK;
+}
+
+static int start(bool write_through)
+{
+	return start_as(write_through, (struct csv_keep_config){ ROOM, ROOM });
+}
+
+static int with_room_to_grow(void **state)
+{
+	return csv_shm_create() || start_as(false, (struct csv_keep_config){ ROOM, 4 * ROOM });
+}
+
+static int with_nonvolatile_cache(void **state)
+{
+	return start_as(false, (struct csv_keep_config){ ROOM, ROOM, .nonvolatile = true });
 }
 
 static int with_cache(void **state)
@@ -182,14 +197,20 @@ static void job_done(struct csv_io *io, enum csv_err err)
 	j->over = true;
 }
 
-static void begin(struct job *j, enum csv_io_op op, uint64_t off, size_t len, int byte)
+static void begin_as(struct job *j, uint64_t owner, enum csv_io_op op, uint64_t off, size_t len, int byte)
 {
 	memset(j->data, byte, PAGE);
 	j->over = false;
 	j->iov = (struct iovec){ j->data, len };
 	j->io = (struct csv_io){ .op = op, .off = off, .len = len, .iov = &j->iov, .niov = 1, .done = job_done };
 	j->io.arg = j;
+	j->io.owner = owner;
 	csv_bdev_submit(dev, &j->io);
+}
+
+static void begin(struct job *j, enum csv_io_op op, uint64_t off, size_t len, int byte)
+{
+	begin_as(j, 0, op, off, len, byte);
 }
 
 static enum csv_err finish(struct job *j)
@@ -529,8 +550,67 @@ static void test_memory_full_and_no_flush(void **state)
 	assert_true(has(t.medium, 0, ROOM, 'a'));
 }
 
+/* Writes page after page from `off` on, until one has to wait.  That one is *j.  Returns how many have not. */
+static unsigned stream(struct job *j, uint64_t owner, uint64_t off)
+{
+	for (unsigned n = 0;; n++) {
+		begin_as(j, owner, CSV_IO_WRITE, off + (uint64_t)n * PAGE, PAGE, 's');
+		if (!j->over)
+			return n;
+		assert_ok(j->err);
+	}
+}
+
+static void test_streams_leave_room_for_a_neighbour(void **state)
+{
+	struct job first, second, neighbour;
+
+	t.hold = CSV_IO_FLUSH;
+	assert_int_equal(stream(&first, 1, 0), ROOM / PAGE * 2 / 3 + 1);
+	assert_int_equal(stream(&second, 2, ROOM), 7);
+	for (uint64_t owner = 3; owner < 6; owner++) {
+		begin_as(&neighbour, owner, CSV_IO_WRITE, owner * ROOM, PAGE, 'n');
+		assert_true(neighbour.over);
+	}
+	WAIT_FOR(t.nheld == 1);
+	assert_false(first.over || second.over);
+	lose(true);
+	release();
+	assert_ok(finish(&first));
+	assert_ok(finish(&second));
+	assert_ok(csv_bdev_flush(dev));
+	assert_true(has(t.medium, 0, 23 * PAGE, 's') && has(t.medium, ROOM, 8 * PAGE, 's'));
+	assert_true(has(t.medium, 3 * ROOM, PAGE, 'n'));
+}
+
+static void test_share_is_full_and_no_flush(void **state)
+{
+	struct job write;
+	uint64_t off = 0;
+
+	t.lose_at_flush = 1000000;
+	do
+		begin_as(&write, 1, CSV_IO_WRITE, off++ * PAGE, PAGE, 'a');
+	while (finish(&write) == CSV_OK);
+	assert_int_equal(write.err, CSV_IO);
+	t.lose_at_flush = 0;
+	assert_ok(csv_bdev_flush(dev));
+	assert_true(has(t.medium, 0, (off - 1) * PAGE, 'a'));
+}
+
 #define WRITERS 4
 #define SHARE (SIZE / WRITERS / 4)
+
+static enum csv_err write_as(uint64_t owner, uint64_t off, void *data, size_t len, unsigned flags)
+{
+	struct job j = { .iov = { data, len } };
+
+	j.io = (struct csv_io){ CSV_IO_WRITE, flags, off, len, &j.iov, 1, job_done, &j, .owner = owner };
+	csv_bdev_submit(dev, &j.io);
+	while (!j.over)
+		poll(NULL, 0, 1);
+	return j.err;
+}
 
 /* Uses a part of the LUN that is its own, and compares it with a model.  Returns what went wrong. */
 static void *random_user(void *arg)
@@ -548,7 +628,7 @@ static void *random_user(void *arg)
 		if (what < 55) {
 			for (size_t k = 0; k < len; k += 512)
 				memset(model + off + k, (int)(csv_rng_next(&rng) & 0xff), 512);
-			good = csv_bdev_write(dev, base + off, model + off, len, what < 5 ? CSV_IO_FUA : 0) == CSV_OK;
+			good = write_as((uintptr_t)arg, base + off, model + off, len, what < 5 ? CSV_IO_FUA : 0) == CSV_OK;
 		} else if (what < 92) {
 			good = csv_bdev_read(dev, base + off, buf, len) == CSV_OK && !memcmp(buf, model + off, len);
 		} else if (what < 96) {
@@ -591,6 +671,66 @@ static void test_write_through(void **state)
 	lose(true);
 	assert_ok(csv_bdev_flush(dev));
 	assert_true(status().write_through && reads(0, SIZE, 'a'));
+}
+
+static void begin_unstable(struct job *j, int byte)
+{
+	*j = (struct job){ .iov = { j->data, PAGE } };
+	j->io = (struct csv_io){ CSV_IO_WRITE, CSV_IO_UNSTABLE, 0, PAGE, &j->iov, 1, job_done, j };
+	memset(j->data, byte, PAGE);
+	t.dev.takes_unstable = true;
+	t.hold = CSV_IO_WRITE;
+	csv_bdev_submit(dev, &j->io);
+	assert_int_equal(t.nheld, 1);
+}
+
+/* Safety rules: F9 */
+static void test_guests_write_is_not_copied(void **state)
+{
+	struct job j;
+
+	begin_unstable(&j, 'a');
+	assert_ptr_equal(t.held[0]->iov->iov_base, j.data);
+	assert_true(t.held[0]->flags & CSV_IO_FINAL);
+	release();
+	assert_ok(finish(&j));
+	assert_int_equal(status().kept, 0);
+	assert_ok(csv_bdev_flush(dev));
+	assert_int_equal(t.flushes, 1);
+}
+
+/* The LUN has got 'a', and the guest's memory says 'b' when the write turns out to need a copy. */
+/* Safety rules: J4 */
+static void test_guests_write_needs_a_copy_after_all(void **state)
+{
+	struct job j;
+
+	begin_unstable(&j, 'a');
+	t.write_through = false;
+	lose(true);
+	memset(t.seen, 'a', PAGE);
+	memset(j.data, 'b', PAGE);
+	t.nheld = 0;
+	t.held[0]->done(t.held[0], CSV_OK);
+	WAIT_FOR(t.nheld == 1);
+	assert_false(j.over);
+	memset(j.data, 'c', PAGE);
+	release();
+	assert_ok(finish(&j));
+	assert_true(has(t.seen, 0, PAGE, 'b') && reads(0, PAGE, 'b'));
+	lose(true);
+	assert_ok(csv_bdev_flush(dev));
+	assert_true(has(t.medium, 0, PAGE, 'b'));
+}
+
+static void test_nonvolatile_cache_outlasts_an_outage(void **state)
+{
+	assert_ok(put(0, ROOM / 2, 'a', 0));
+	assert_int_equal(status().kept, 0);
+	csv_bdev_generation_bump(&t.dev);
+	assert_ok(csv_bdev_flush(dev));
+	assert_true(has(t.medium, 0, ROOM / 2, 'a'));
+	assert_int_equal(t.dev.cache_mode, CSV_CACHE_ON); /* a kernel disk still sends its own flushes */
 }
 
 static void test_cache_switched_on(void **state)
@@ -721,6 +861,31 @@ static void test_successor_sends_the_copies(void **state)
 	assert_int_equal(status().kept, 0);
 }
 
+/* The successor is given less memory, as after the host has lost some. */
+/* Safety rules: C3 */
+static void test_successor_inherits_a_grown_budget(void **state)
+{
+	struct job flush;
+
+	while (status().budget < 4 * ROOM) {
+		t.hold = CSV_IO_FLUSH;
+		begin(&flush, CSV_IO_FLUSH, 0, 0, 0);
+		for (int i = 0; i < 3; i++)
+			assert_ok(put(0, ROOM / 4, 'x', 0));
+		release();
+		assert_ok(finish(&flush));
+	}
+	assert_ok(csv_bdev_flush(dev));
+	for (uint64_t off = 0; off < 2 * ROOM; off += PAGE)
+		assert_ok(put(off, PAGE, 'a', 0));
+	restart();
+	assert_int_equal(status().kept, 2 * ROOM);
+	lose(true);
+	assert_ok(csv_bdev_take_over(dev));
+	assert_true(has(t.medium, 0, 2 * ROOM, 'a'));
+	assert_int_equal(status().budget, ROOM);
+}
+
 /* A flush would drop the copies, which have not been sent. */
 static void test_no_flush_before_the_take_over(void **state)
 {
@@ -776,9 +941,15 @@ int main(void)
 		CACHED(test_loss_at_every_flush),
 		CACHED(test_memory_fills),
 		CACHED(test_memory_full_and_no_flush),
+		CACHED(test_streams_leave_room_for_a_neighbour),
+		CACHED(test_share_is_full_and_no_flush),
 		CACHED(test_random),
 		UNCACHED(test_write_through),
 		UNCACHED(test_memory_that_changes_in_flight),
+		UNCACHED(test_guests_write_is_not_copied),
+		UNCACHED(test_guests_write_needs_a_copy_after_all),
+		cmocka_unit_test_setup_teardown(test_guests_write_is_not_copied, with_nonvolatile_cache, stop),
+		cmocka_unit_test_setup_teardown(test_nonvolatile_cache_outlasts_an_outage, with_nonvolatile_cache, stop),
 		UNCACHED(test_cache_switched_on),
 		UNCACHED(test_cache_switched_on_between_flushes),
 		UNCACHED(test_loss_after_a_dropped_flush),
@@ -787,6 +958,7 @@ int main(void)
 		UNCACHED(test_no_answer_for_a_while),
 		UNCACHED(test_cache_switched_on_and_lost),
 		cmocka_unit_test_setup_teardown(test_successor_sends_the_copies, shared_with_cache, stop),
+		cmocka_unit_test_setup_teardown(test_successor_inherits_a_grown_budget, with_room_to_grow, stop),
 		cmocka_unit_test_setup_teardown(test_no_flush_before_the_take_over, shared_with_cache, stop),
 		cmocka_unit_test_setup_teardown(test_successor_on_a_write_through_lun, shared_without_cache, stop),
 		cmocka_unit_test_setup_teardown(test_successor_finds_a_cache, shared_without_cache, stop),

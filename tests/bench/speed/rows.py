@@ -18,7 +18,7 @@ from .runner import Case, Sample
 
 RANDOM_READ, RANDOM_WRITE = ["--rw=randread", "--bs=4k"], ["--rw=randwrite", "--bs=4k"]
 READ_IN_ORDER = ["--rw=read", "--bs=1m"]
-UNFLUSHED, FLUSHING = 32 * MIB, "flushed every 32 MiB"  # half of CSV_KEEP_MOUNT_BYTES
+UNFLUSHED, FLUSHING = 32 * MIB, "flushed every 32 MiB"  # a third of the least budget for copies
 
 
 @contextlib.contextmanager
