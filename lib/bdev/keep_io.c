@@ -39,8 +39,8 @@
 #include "lib/scsi/lu.h"
 
 #define TICK_NS 1000000000ull
-#define LARGE_PAGES 16u	 /* a smaller write is copied faster than its submission could be hastened */
-#define FLUSH_TRIES 32u	 /* a target that loses its cache at every flush will never take these writes */
+#define LARGE_PAGES 16u /* a smaller write is copied faster than its submission could be hastened */
+#define FLUSH_TRIES 32u /* a target that loses its cache at every flush will never take these writes */
 
 static void part_done(struct keep_req *req);
 

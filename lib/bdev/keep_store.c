@@ -13,9 +13,9 @@
 #include "lib/shm/shm.h"
 
 #define SECTOR 512u
-#define ALIGNMENT 65536u /* the largest page size */
+#define ALIGNMENT 65536u		    /* the largest page size */
 #define WORD_BYTES ((size_t)64 * KEEP_PAGE) /* the pages of one word of `taken` */
-#define RELEASE_WORDS 128u /* for each tick, because writes wait meanwhile */
+#define RELEASE_WORDS 128u		    /* for each tick, because writes wait meanwhile */
 #define SHARE_PROBES 16u
 #define SEND_BYTES (1u << 20) /* size of the buffer in which neighbouring copies are joined for sending */
 
@@ -341,8 +341,8 @@ void keep_store_unstage(struct keep_store *s, struct csv_list *staged)
 }
 
 /* C3: a sector's copy is never overwritten.  Another page takes its page's place when it is complete. */
-static void put_page(struct keep_store *s, uint64_t number, const struct csv_io *write, uint64_t seq,
-		     unsigned share, struct keep_page *filled)
+static void put_page(struct keep_store *s, uint64_t number, const struct csv_io *write, uint64_t seq, unsigned share,
+		     struct keep_page *filled)
 {
 	struct keep_page *old = *link_to(s, number), *p = filled;
 	unsigned had = old ? old->valid : 0, bits = sectors_in(number, write->off, write->len);

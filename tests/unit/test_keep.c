@@ -628,7 +628,8 @@ static void *random_user(void *arg)
 		if (what < 55) {
 			for (size_t k = 0; k < len; k += 512)
 				memset(model + off + k, (int)(csv_rng_next(&rng) & 0xff), 512);
-			good = write_as((uintptr_t)arg, base + off, model + off, len, what < 5 ? CSV_IO_FUA : 0) == CSV_OK;
+			good =
+			    write_as((uintptr_t)arg, base + off, model + off, len, what < 5 ? CSV_IO_FUA : 0) == CSV_OK;
 		} else if (what < 92) {
 			good = csv_bdev_read(dev, base + off, buf, len) == CSV_OK && !memcmp(buf, model + off, len);
 		} else if (what < 96) {
@@ -949,7 +950,8 @@ int main(void)
 		UNCACHED(test_guests_write_is_not_copied),
 		UNCACHED(test_guests_write_needs_a_copy_after_all),
 		cmocka_unit_test_setup_teardown(test_guests_write_is_not_copied, with_nonvolatile_cache, stop),
-		cmocka_unit_test_setup_teardown(test_nonvolatile_cache_outlasts_an_outage, with_nonvolatile_cache, stop),
+		cmocka_unit_test_setup_teardown(test_nonvolatile_cache_outlasts_an_outage, with_nonvolatile_cache,
+						stop),
 		UNCACHED(test_cache_switched_on),
 		UNCACHED(test_cache_switched_on_between_flushes),
 		UNCACHED(test_loss_after_a_dropped_flush),
