@@ -288,3 +288,21 @@ def test_a_stopped_vm_is_backed_up_from_a_full_volume(vm):
     fsync(vm.mnt)
     assert "no space for a checkpoint" in run("vm", "backup", vm.ini, vm.dest).stderr
     assert vm.by_qemu("0001") == vm.disk.read_bytes()
+
+
+def test_fewer_kept_backups_make_room_on_a_full_destination(vm, tmp_path):
+    (storage := tmp_path / "small").mkdir()
+    subprocess.run(["mount", "-n", "-t", "tmpfs", "-o", "size=15M,mode=755", "backups", storage], check=True)
+    try:
+        vm.dest = storage / "a"
+        for _ in range(3):
+            vm.back_up("--full")
+        for keep, left in ("3", ["0001", "0002", "0003"]), ("2", ["0002", "0003"]):
+            done = run("--json", "vm", "backup", vm.ini, vm.dest, "--full", "--keep-last", keep, code=1)
+            assert json.loads(done.stdout)["error"]["code"] == "nospc"
+            assert [row["backup"] for row in vm.listed()] == left
+        assert "removed 0001" in done.stderr
+        vm.back_up("--full", "--keep-last", "2")
+        vm.holds("0003", "0004")
+    finally:
+        subprocess.run(["umount", "-n", storage], check=True)

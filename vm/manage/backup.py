@@ -11,6 +11,7 @@ import errno
 import os
 import time
 import zlib
+from collections.abc import Iterator
 from dataclasses import asdict
 from pathlib import Path
 
@@ -22,7 +23,7 @@ from launch.headers import XATTR_SNAPSHOT
 from . import archive, damage, domains, layers, machine, retention, transfer
 from .archive import Backup
 from .bases import Bases
-from .context import Context, Failure, Json, run
+from .context import Context, Failure, Json, as_failure, run
 from .machine import Held, Machine
 from .own_checkpoints import OwnCheckpoints
 from .serving import Image, serve
@@ -227,6 +228,19 @@ def main(context: Context, dest: str) -> Json:
     return back_up(context, machine.find(context), Path(dest).absolute())
 
 
+@contextlib.contextmanager
+def making_room(context: Context, folder: Directory) -> Iterator[None]:
+    """Without this, a full destination would stay full, however few backups the administrator now wants to keep."""
+    try:
+        yield
+    except (Failure, OSError) as error:
+        if as_failure(error).code == "nospc":
+            with context.undoing():
+                if removed := retention.apply(context, folder):
+                    context.warnings.append(f"the retention has removed {', '.join(removed)}; run the command again")
+        raise
+
+
 def back_up(context: Context, vm: Machine, path: Path) -> Json:
     for disk in vm.loaded.disks if vm.loaded else ():
         if disk.boot_error:  # Read as raw, an overlay would lack the data of its backing file.
@@ -244,12 +258,14 @@ def back_up(context: Context, vm: Machine, path: Path) -> Json:
         context.warnings.append("backups are full ones until the volume has clones and the VM no older checkpoints")
     writer = Writer(vm, folder, archive.name_of(number), last if keeps and not context.request.get("full") else None,
                     damage.Trust(vm, series))
-    try:
-        checkpoint = take_checkpoint(vm, own, number)
-        writer.write(checkpoint, gaps)
-    finally:
-        with context.undoing():
-            tidy(own, folder, (Backup(folder, writer.path.name) if writer.path.exists() else last) if keeps else None)
+    with making_room(context, folder):
+        try:
+            checkpoint = take_checkpoint(vm, own, number)
+            writer.write(checkpoint, gaps)
+        finally:
+            with context.undoing():
+                newer = Backup(folder, writer.path.name) if keeps and writer.path.exists() else last
+                tidy(own, folder, newer if keeps else None)
     with context.undoing():
         bases = Bases(vm)
         bases.tidy(series)
