@@ -9,7 +9,7 @@
  * it.
  * 4. Wait for the changes in flight.  This is the instant, and the caller may thaw its guest.
  * 5. Copy the maps.  A change that waits has its part copied first, and goes on.
- * 6. Commit.
+ * 6. Give the clone of a differencing disk its parent, and commit.
  *
  * The targets have no name, so after a crash or an error they are freed like any other orphan.
  */
@@ -23,6 +23,7 @@
 #include "fs/data/share.h"
 #include "fs/lease/lease.h"
 #include "fs/lock/volume.h"
+#include "fs/relation/relation.h"
 #include "fs/request/cue.h"
 #include "fs/request/retired.h"
 #include "fs/view/view_int.h"
@@ -370,6 +371,9 @@ static enum csv_err clone_files(struct job *job)
 	}
 	unpin(job);
 	pthread_mutex_unlock(&one_job);
+	each_pair(p, job)
+		if (!err)
+			err = relation_inherit(job->m, p->from->ref, p->to->ref);
 	if (err == CSV_NOSPC)
 		return csv_fail(&job->why, err, "free some space", "the volume has no room for the clone's map");
 	return err ? err : csv_journal_commit(&job->m->fs, 0);

@@ -78,6 +78,8 @@ enum csv_err relation_read(struct csv_freq *r, struct csv_iref file, struct rela
 enum csv_err relation_get(struct csv_mount *m, struct csv_iref file, struct relation *rel);
 /* Changes the record and all entries for it in one transaction.  NULL removes it. */
 enum csv_err relation_set(struct csv_mount *m, struct csv_iref file, const struct relation *rel);
+/* Gives an open clone without a name the parent of its source, which may no longer lie where the header says. */
+enum csv_err relation_inherit(struct csv_mount *m, struct csv_iref source, struct csv_iref clone);
 /* The files that depend on `parent`.  With `prune` it updates the records and entries that no longer count. */
 enum csv_err relation_children(struct csv_mount *m, struct csv_iref parent, bool prune, struct relation_list *list);
 /* The same for the files that wait for the identity `id`, or with NULL for any. */

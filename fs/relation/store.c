@@ -159,11 +159,21 @@ static bool same_relation(const struct relation *a, const struct relation *b)
 	       a->paths == b->paths && a->waits == b->waits && a->is_overlay == b->is_overlay;
 }
 
+static struct csv_disk_relation encode(struct csv_iref file, const struct relation *rel)
+{
+	struct csv_disk_relation d = { .self = relation_ref_of(file), .parent = relation_ref_of(rel->parent) };
+
+	memcpy(d.id, &rel->id, sizeof(d.id));
+	d.paths = csv_le32_of(rel->paths);
+	d.flags = csv_le32_of((rel->waits ? CSV_RELATION_WAITS : 0) | (rel->is_overlay ? CSV_RELATION_OVERLAY : 0));
+	return d;
+}
+
 /* AGAIN: another request of this node has changed the record since its locks were chosen. */
 static enum csv_err replace(struct csv_txn *txn, struct csv_freq *r, const struct relation *old,
 			    const struct relation *rel)
 {
-	struct csv_disk_relation d = { .self = relation_ref_of(r->ref) };
+	struct csv_disk_relation d;
 	struct relation now;
 	enum csv_err err = read_if_named(&r->m->fs, r->ref, &now);
 
@@ -174,10 +184,7 @@ static enum csv_err replace(struct csv_txn *txn, struct csv_freq *r, const struc
 	TRY(change_entries(txn, r, old, NULL));
 	if (!rel)
 		return change(txn, &r->ctx, r->ref, CSV_RELATION_PARENT, NULL, 0);
-	d.parent = relation_ref_of(rel->parent);
-	memcpy(d.id, &rel->id, sizeof(d.id));
-	d.paths = csv_le32_of(rel->paths);
-	d.flags = csv_le32_of((rel->waits ? CSV_RELATION_WAITS : 0) | (rel->is_overlay ? CSV_RELATION_OVERLAY : 0));
+	d = encode(r->ref, rel);
 	TRY(change_entries(txn, r, rel, ""));
 	return change(txn, &r->ctx, r->ref, CSV_RELATION_PARENT, &d, sizeof(d));
 }
@@ -233,6 +240,37 @@ enum csv_err relation_set(struct csv_mount *m, struct csv_iref file, const struc
 
 	CSV_ASSERT(!rel || rel->parent.ino != file.ino);
 	return err == CSV_NODATA ? job_run(m, file, set_body, (void *)(uintptr_t)rel) : err;
+}
+
+static enum csv_err inherit_body(struct csv_freq *r)
+{
+	struct csv_disk_relation d = encode(r->ref, r->job.arg);
+	struct csv_buf *inode;
+	struct csv_txn *txn;
+	enum csv_err err;
+
+	TRY(freq_hold_inode(r, CSV_EX));
+	TRY(freq_hold_ags(r));
+	TRY(freq_missing(r));
+	TRY(csv_op_begin(&r->ctx, &txn));
+	err = csv_inode_get(&r->m->fs, r->ref, &inode);
+	if (err == CSV_OK) {
+		err = csv_xattr_put(txn, &r->ctx, inode, CSV_RELATION_PARENT, &d, sizeof(d));
+		csv_buf_put(&r->m->fs, inode);
+	}
+	return csv_op_end(&r->ctx, txn, err, 1, &r->tid);
+}
+
+/* The record waits, so a parent that the clone's header leads to comes first.  The entries come with its name. */
+enum csv_err relation_inherit(struct csv_mount *m, struct csv_iref source, struct csv_iref clone)
+{
+	struct relation rel;
+	enum csv_err err = relation_get(m, source, &rel);
+
+	if (err != CSV_OK || !rel.parent.ino || rel.is_overlay)
+		return err == CSV_NODATA || err == CSV_STALE ? CSV_OK : err;
+	rel.waits = true;
+	return job_run(m, clone, inherit_body, &rel);
 }
 
 static enum csv_err forget_body(struct csv_freq *r)

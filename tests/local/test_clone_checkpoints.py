@@ -3,6 +3,7 @@
 import itertools
 import os
 import re
+import shutil
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
@@ -140,6 +141,41 @@ def test_a_copied_definition_deletes_only_the_checkpoints_that_it_has_made(volum
     mixed.refused(BUSY, "belongs to the VM web1", "delete", "one")
     mixed.refused(BUSY, "belongs to the VM web1", "revert", "two", "--partial", "--drop-later")
     assert list(vm.states()) == ["one", "later"]
+
+
+def child_of_template(place):
+    (place / "web1").mkdir()
+    vhd("create", place / "gold.vhdx", "--size", SIZE, "--type", "dynamic")
+    put(view(place / "gold.vhdx"), 0, b"g" * 512)
+    vhd("create", place / "web1" / "a.vhdx", "--parent", place / "gold.vhdx")
+    return Vm(place / "web1", "a.vhdx")
+
+
+@pytest.mark.parametrize("moved_before", ["create", "revert"])
+def test_a_checkpoint_finds_a_template_that_has_moved(place, moved_before):
+    vm = child_of_template(place)
+    (place / "elsewhere").mkdir()
+    for verb in "create", "revert":
+        if verb == moved_before:
+            (place / "gold.vhdx").rename(place / "elsewhere" / "other.vhdx")
+        vm.do(verb, "one")
+        for disk in vm.disks[0], vm.folder / "a.one.vhdx":
+            assert view(disk).read_bytes()[:512] == b"g" * 512
+    vm.do("delete", "one")
+    vhd("check", vm.disks[0])
+
+
+def test_a_revert_refuses_a_checkpoint_whose_parent_is_missing(place):
+    """Its file has come back from an archive, after its template has moved."""
+    vm, file = child_of_template(place), place / "web1" / "a.one.vhdx"
+    vm.do("create", "one")
+    (place / "elsewhere").mkdir()
+    (place / "gold.vhdx").rename(place / "elsewhere" / "other.vhdx")
+    shutil.copy2(file, vm.folder / "copy")
+    file.unlink()
+    (vm.folder / "copy").rename(file)
+    vm.refused(MISSING, "a parent of", "revert", "one")
+    assert view(vm.disks[0]).read_bytes()[:512] == b"g" * 512
 
 
 def test_a_list_records_no_owner(place):

@@ -212,19 +212,20 @@ static enum csv_err check_space(struct csv_ckpt_vm *vm, struct csv_ckpt_part *p)
 	return CSV_OK;
 }
 
-/* Such a checkpoint could not be read either. */
-static enum csv_err check_parents(struct csv_ckpt_vm *vm, const struct csv_ckpt_part *p)
+/* A clone of such a file could not be read either.  `file` is the disk or one of its checkpoints. */
+static enum csv_err check_parents(struct csv_ckpt_vm *vm, const struct csv_ckpt_part *p, const char *file)
 {
+	char path[PATH_MAX + CSV_CKPT_FILE_SIZE];
 	struct csv_chain chain;
 	enum csv_err err;
 
 	if (!p->is_container || *vm->target.node)
 		return CSV_OK;
-	err = csv_chain_open_container(&chain, path_of(p), CSV_CHAIN_PEEK, NULL);
+	snprintf(path, sizeof(path), "%.4095s/%.239s", p->folder, file);
+	err = csv_chain_open_container(&chain, path, CSV_CHAIN_PEEK, NULL);
 	if (csv_chain_close(&chain, err, NULL) != CSV_NOENT)
 		return CSV_OK;
-	return csv_fail(&vm->c->why, CSV_NOENT, "csvadm vhd check names it", "a parent of %.160s is missing",
-			path_of(p));
+	return csv_fail(&vm->c->why, CSV_NOENT, "csvadm vhd check names it", "a parent of %.160s is missing", path);
 }
 
 static enum csv_err check_name(struct csv_ckpt_vm *vm, struct csv_ckpt_part *p)
@@ -321,7 +322,7 @@ static enum csv_err create(struct command *cmd)
 
 	csv_ckpt_each_part(p, vm) {
 		TRY(check_name(vm, p));
-		TRY(check_parents(vm, p));
+		TRY(check_parents(vm, p, p->file));
 	}
 	TRY(check_coverage(vm));
 	csv_ckpt_each_part(p, vm)
@@ -426,6 +427,7 @@ static enum csv_err begin_revert(struct command *cmd, struct csv_ckpt_part *p, c
 	if (p->is_tpm && !mknodat(p->fd, CSV_CKPT_TPM_FILE, S_IFREG | 0600, 0) && !fstat(p->fd, &st) &&
 	    fchownat(p->fd, CSV_CKPT_TPM_FILE, st.st_uid, st.st_gid, AT_SYMLINK_NOFOLLOW))
 		return csv_ckpt_fail(cmd->why, "write", path_of(p));
+	TRY(check_parents(cmd->vm, p, ckpt->file));
 	TRY(begin_work(cmd, p, &w));
 	if (fstat(w->live, &st))
 		return csv_ckpt_fail(cmd->why, "open", path_of(p));
