@@ -270,6 +270,9 @@ def test_a_definition_gives_no_right_to_checkpoints(nodes, place):  # noqa: F811
     assert content(n1, f"{disk}@raw") == "kept"
     n1.run(["chown", "-R", NOBODY, f"{place}/private"])
     write("guest", f"[disk 0]\npath = {disk}\n")
+    assert "was taken for the VM web1" in refused(n1, BUSY, "vm", "checkpoint", "revert", "guest", "nightly")
+    assert content(n1, f"{disk}@raw") == "kept"
+    n1.run(["rm", made["definition"]])
     csvadm(n1, "vm", "checkpoint", "revert", "guest", "nightly")
     assert content(n1, f"{disk}@raw") == "\0" * 4
 
