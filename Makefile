@@ -13,14 +13,24 @@ CC      ?= gcc
 ifeq ($(origin CC),default)
 CC      := gcc
 endif
+# csvfs is written in C23, for GCC 16. The linter, the fuzzers and a second set of warnings come from clang 22.
+STD     := -std=gnu23
+CLANG   := clang-22
+COMPILER := $(shell printf '%s\n' '#if __clang_major__ >= 22' clang '#elif __GNUC__ >= 16' gcc '#endif' | \
+              $(CC) -E -P - 2>/dev/null)
+# Only a recipe that compiles expands this, so make setup and make clean work without a compiler.
+check_compiler = $(if $(strip $(COMPILER)),,$(error csvfs needs GCC 16 or later, but $(CC) is \
+                 $(or $(shell $(CC) -dumpversion 2>/dev/null),missing). Put GCC 16 first in PATH, or name it with CC=))
 # ASan compiles twice as fast with -O1 and with only the line numbers that its reports need.
 OPT     ?= $(if $(filter asan,$(VARIANT)),-O1 -g1,-O2 -g)
 WARN    := -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith -Wwrite-strings \
            -Wvla -Wundef -Wformat=2 -Wswitch-enum -Wno-unused-parameter -Wno-missing-field-initializers
 WERROR  ?=
 HARDEN  := -fstack-protector-strong -fno-strict-overflow
+# Structures go to the LUN and the network as they are. Without this, GCC's { 0 } clears only a union's first member.
+HARDEN  += $(if $(filter gcc,$(COMPILER)),-fzero-init-padding-bits=all)
 CPPFLAGS_ALL := -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -DFUSE_USE_VERSION=314 -I. -Iinclude -isystem /usr/include/fuse3 $(CPPFLAGS)
-CFLAGS_ALL   := -std=gnu17 $(OPT) $(WARN) $(WERROR) $(HARDEN) -pthread -MMD -MP $(CFLAGS)
+CFLAGS_ALL   := $(STD) $(OPT) $(WARN) $(WERROR) $(HARDEN) -pthread -MMD -MP $(CFLAGS)
 LDFLAGS_ALL  := -pthread $(LDFLAGS)
 
 ifeq ($(VARIANT),bugs)
@@ -130,14 +140,14 @@ $(call made_of,$(TOOLS_A),$(call obj,$(CSVADM_SRC)))
 # Objects of a build's folder.
 define compile
 $(1)/obj/%.o: %.c
-	@mkdir -p $$(@D)
+	@$$(check_compiler)mkdir -p $$(@D)
 	@echo "  CC    $$<"
 	@$$(CC) $$(CPPFLAGS_ALL) $$(CFLAGS_ALL) -c -o $$@ $$<
 endef
 $(foreach folder,$(sort $(BUILD) $(if $(SAME),build)),$(eval $(call compile,$(folder))))
 
 $(BUILD)/obj/pic/%.o: %.c
-	@mkdir -p $(@D)
+	@$(check_compiler)mkdir -p $(@D)
 	@echo "  CC    $< (plugin)"
 	@$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) -fPIC -fvisibility=hidden -c -o $@ $<
 
@@ -183,10 +193,10 @@ setup-%: FORCE
 	@tools/setup/packages $*
 
 format:
-	@git ls-files '*.c' | xargs clang-format -i
+	@git ls-files '*.c' | xargs clang-format-22 -i
 
 lint:
-	@tools/dev/lint $(FILES) -- -std=gnu17 $(CPPFLAGS_ALL)
+	@tools/dev/lint $(FILES) -- $(STD) $(CPPFLAGS_ALL)
 
 help::
 	@echo "make              build everything into build/bin"

@@ -40,12 +40,12 @@ $(BUILD)/bin/lun-witness: $(BUILD)/obj/tests/cluster/witness/lun-witness.o
 TARGET_LIBS := build/lib/slow-write.so build/lib/freed-key.so
 $(TARGET_LIBS): build/lib/%.so: tests/cluster/witness/%.c
 	@mkdir -p $(@D)
-	@$(CC) -std=gnu17 -D_GNU_SOURCE $(WARN) $(WERROR) -shared -fPIC -o $@ $<
+	@$(CC) $(STD) -D_GNU_SOURCE $(WARN) $(WERROR) -shared -fPIC -o $@ $<
 
 # Counts the waits for csvfs's mutexes, for make bench.
 build/lib/mutex-profile.so: tests/bench/mutex/mutex-profile.c
 	@mkdir -p $(@D)
-	@$(CC) -std=gnu17 -O2 -D_GNU_SOURCE -I. $(WARN) $(WERROR) -shared -fPIC -o $@ $<
+	@$(CC) $(STD) -O2 -D_GNU_SOURCE -I. $(WARN) $(WERROR) -shared -fPIC -o $@ $<
 
 # Drives the kernel's DLM in the lab.
 $(BUILD)/bin/dlm-probe: $(BUILD)/obj/tests/lab/probe/dlm-probe.o
@@ -120,7 +120,7 @@ build-check: build-common
 	@$(STRICT) VARIANT=bugs tests-sim $(BUGS_TESTS)
 
 # The build with clang is there for its warnings. Nothing runs it.
-PARTS_check-rest = clang="cmd:make -s WERROR=-Werror CC=clang BUILD=build/clang OPT=-O0 all" \
+PARTS_check-rest = clang="cmd:make -s WERROR=-Werror CC=$(CLANG) BUILD=build/clang OPT=-O0 all" \
 	includes=cmd:tools/dev/check-includes style=cmd:tools/dev/check-style lint="cmd:make -s lint" \
 	sim=cmocka:build/tests/sim fuzz="cmocka:build/asan/tests/fuzz $(FULL_FUZZ)" asan-unit=cmocka:build/asan/tests/unit \
 	more-local="pytest:$(LONG_LOCAL)" \
@@ -239,7 +239,7 @@ crash:
 FUZZ_S ?= 30
 fuzz:
 	@$(MAKE) -j$(JOBS) --no-print-directory build/tests/fuzz/test_fuzz_wire build/tests/fuzz/test_fuzz_disk build/tests/fuzz/test_fuzz_vhd
-	@$(MAKE) -j$(JOBS) --no-print-directory VARIANT=fuzz CC=clang fuzzers
+	@$(MAKE) -j$(JOBS) --no-print-directory VARIANT=fuzz CC=$(CLANG) fuzzers
 	@mkdir -p build/fuzz/corpus build/fuzz/found
 	@for t in wire disk vhd; do FUZZ_CORPUS=build/fuzz/corpus build/tests/fuzz/test_fuzz_$$t || exit 1; done
 	@tests/run $(foreach t,$(FUZZERS),"$(t)=cmd:build/fuzz/bin/fuzz-$(t) -max_total_time=$(FUZZ_S) -max_len=4096 -timeout=20 \

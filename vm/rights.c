@@ -115,7 +115,7 @@ static const struct csv_user *group_user(gid_t gid)
 		gid_t gid;
 		const struct csv_user *who;
 		struct answer *next;
-	} * answers;
+	} *answers;
 	struct answer *a = answers;
 
 	while (a && a->gid != gid)

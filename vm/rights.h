@@ -3,7 +3,6 @@
 #ifndef CSV_VM_RIGHTS_H
 #define CSV_VM_RIGHTS_H
 
-#include <stdbool.h>
 #include <sys/stat.h>
 #include <unistd.h>
 

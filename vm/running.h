@@ -6,7 +6,6 @@
 #ifndef CSV_VM_RUNNING_H
 #define CSV_VM_RUNNING_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* Who has started a VM. These words appear in csvadm's output and in a node's facts. */

@@ -60,7 +60,7 @@ void csv_liveness_round(struct csv_liveness *w, const struct csv_liveness_limits
 void csv_liveness_note(struct csv_liveness *w, const struct csv_liveness_limits *limits, uint32_t slot,
 		       const struct csv_beat *beat)
 {
-	__typeof__(&w->slot[0]) s = &w->slot[slot];
+	typeof(&w->slot[0]) s = &w->slot[slot];
 
 	if (s->seen && (!beat->incarnation || (beat->incarnation == s->incarnation && beat->count == s->count)))
 		return;
@@ -82,7 +82,7 @@ void csv_liveness_note(struct csv_liveness *w, const struct csv_liveness_limits 
 bool csv_liveness_still(const struct csv_liveness *w, const struct csv_liveness_limits *limits, uint32_t slot,
 			uint32_t incarnation, uint64_t began)
 {
-	const __typeof__(w->slot[0]) *s = &w->slot[slot];
+	const typeof(w->slot[0]) *s = &w->slot[slot];
 	unsigned limit = s->advanced ? limits->later_ms : limits->first_ms;
 
 	if (s->proven && s->incarnation == incarnation)

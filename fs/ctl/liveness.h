@@ -6,7 +6,6 @@
 #ifndef CSV_CTL_LIVENESS_H
 #define CSV_CTL_LIVENESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "csv/proto.h"

@@ -3,7 +3,6 @@
 #ifndef CSV_DIRECT_GUEST_H
 #define CSV_DIRECT_GUEST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "csv/direct.h"

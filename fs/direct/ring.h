@@ -6,7 +6,6 @@
 #ifndef CSV_DIRECT_RING_H
 #define CSV_DIRECT_RING_H
 
-#include <stdbool.h>
 #include <sys/uio.h>
 
 #include "fs/direct/guest.h"

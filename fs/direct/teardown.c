@@ -10,7 +10,6 @@
 #include <poll.h>
 #include <sched.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/prctl.h>
 #include <sys/syscall.h>
@@ -25,7 +24,7 @@
 /* glibc's other name for clone(), which the sanitizers do not take for a fork. */
 int bare_clone(int (*fn)(void *), void *stack, int flags, void *arg, ...) __asm__("__clone");
 
-static _Alignas(64) char stacks[2][STACK_BYTES];
+static alignas(64) char stacks[2][STACK_BYTES];
 static int lifeline = -1; /* the writing end of a pipe, which the kernel closes at csvfs's end or exec */
 
 BARE static int outlive(void *unused)

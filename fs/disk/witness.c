@@ -138,7 +138,7 @@ void csv_witnesses_each(struct csv_witnesses *w, void (*fn)(void *arg, const str
 /* ---- the check ---- */
 
 struct check {
-	_Alignas(CSV_BLOCK_SIZE) uint8_t page[CSV_BLOCK_SIZE];
+	alignas(CSV_BLOCK_SIZE) uint8_t page[CSV_BLOCK_SIZE];
 	struct csv_witnesses *w;
 	uint32_t slot;
 	csv_block_reader read;

@@ -3,7 +3,6 @@
 #ifndef CSV_FUSE_REPEAT_H
 #define CSV_FUSE_REPEAT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct fuse_session;

@@ -8,7 +8,6 @@
 #define CSV_FUSE_SLOT_H
 
 #include <linux/fuse.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "csv/err.h"
@@ -21,7 +20,7 @@ struct fuse_slot;
 
 /* What a successor knows about a request besides its message.  It is zero when the request arrives. */
 struct slot_history {
-	_Alignas(8) char receipt[64];
+	alignas(8) char receipt[64];
 	bool repeated;	    /* an earlier process has received the request */
 	uint8_t crashes;    /* that count against it */
 	bool had_turn;	    /* alone, which has ended without a crash */

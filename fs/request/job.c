@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "fs/request/job.h"
 
-__thread bool job_requests_are_optional;
+thread_local bool job_requests_are_optional;
 
 struct csv_freq *job_request(struct csv_mount *m, struct csv_iref ref, freq_body body, void *arg)
 {

@@ -16,6 +16,6 @@ struct csv_freq *job_request(struct csv_mount *m, struct csv_iref ref, freq_body
 /* Runs such a request with no further fields, and waits for it. */
 enum csv_err job_run(struct csv_mount *m, struct csv_iref ref, freq_body body, void *arg);
 /* While this is set, an unmount or a reload does not wait for the locks of this thread's requests. */
-extern __thread bool job_requests_are_optional;
+extern thread_local bool job_requests_are_optional;
 
 #endif

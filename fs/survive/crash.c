@@ -157,7 +157,7 @@ static void wait_for_path(struct keeper_memory *k)
 	keeping_start_again();
 }
 
-__attribute__((noreturn)) static void give_up(const struct reload_head *head, const struct csv_why *why)
+[[noreturn]] static void give_up(const struct reload_head *head, const struct csv_why *why)
 {
 	csv_error("cannot continue the mount on %s: %s%s%s", head->opts.dir, why->text, *why->hint ? "; " : "",
 		  why->hint);

@@ -55,16 +55,16 @@ bool keeper_read_orders(struct keeper_orders *o);
 /* Starts a keeper for the calling process, which replaces the earlier one.  Returns 0 or an errno. */
 int keeper_spawn(struct keeper_orders *o);
 /* Executes csvfs in this process. */
-__attribute__((noreturn)) void keeper_become_successor(struct keeper_orders o);
-__attribute__((noreturn)) void keeper_main(struct keeper_orders *o);
+[[noreturn]] void keeper_become_successor(struct keeper_orders o);
+[[noreturn]] void keeper_main(struct keeper_orders *o);
 
 /* ---- keeping.c ---- */
 /* For a successor, which has a keeper already.  *description is that of keeping_start(). */
 enum csv_err keeping_inherit(const struct keeper_orders *o, struct csv_state *description, struct csv_why *why);
 /* Ends the keeper and then this process, whose exit closes the last copies of the descriptors. */
-__attribute__((noreturn)) void keeping_exit(int code);
+[[noreturn]] void keeping_exit(int code);
 /* Executes this successor again. */
-__attribute__((noreturn)) void keeping_start_again(void);
+[[noreturn]] void keeping_start_again(void);
 /*
  * Describes the mount, and gives a mount in the background its keeper.  `token`: that of the reload which this process
  * is about to finish, or 0.

@@ -112,7 +112,7 @@ static enum csv_err restore(struct csv_mount *m, struct csv_reload *r, struct re
 	return csv_state_check_used(s);
 }
 
-__attribute__((noreturn)) static void give_up(const struct reload_head *head, const struct csv_why *why)
+[[noreturn]] static void give_up(const struct reload_head *head, const struct csv_why *why)
 {
 	csv_error("cannot continue the mount: %s", why->text);
 	if (role == RELOAD_SUCCESSOR && head->fd[RELOAD_FD_OLD_PROGRAM])

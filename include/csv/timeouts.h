@@ -108,7 +108,8 @@ static_assert(CSV_EVICT_MS >= CSV_EVICT_MIN_MS(CSV_WATCHDOG_MS), "the local watc
 static_assert(CSV_EVICT_MS <= CSV_EVICT_MAX_MS, "who attaches outlasts an eviction");
 static_assert(CSV_EVICT_MAX_MS + CSV_VIEW_MS < CSV_FS_ANSWER_MS, "who mounts outlasts an eviction");
 static_assert(CSV_DLM_FIT_MS < CSV_FS_HELLO_MS, "who says HELLO outlasts the check of the DLM");
-static_assert(CSV_RESTART_MS < CSV_FS_ANSWER_MS && CSV_RESTART_MS < CSV_HANDOFF_MS, "who waits outlasts a restart");
+static_assert(CSV_RESTART_MS < CSV_FS_ANSWER_MS, "the wait for an answer outlasts a restart");
+static_assert(CSV_RESTART_MS < CSV_HANDOFF_MS, "a handoff outlasts a restart");
 static_assert(CSV_FS_RETURN_MS > CSV_REATTACH_MS, "who re-attaches does so before all are fenced");
 static_assert(CSV_FS_GIVE_UP_MS > CSV_ISOLATION_MAX_MS + CSV_DETECT_MAX_MS, "a mount outlasts the others' wait for it");
 static_assert(CSV_HEARTBEAT_SILENCE_MS >= 2 * CSV_GROUP_BEAT_MS, "a healthy mount writes no heartbeat");

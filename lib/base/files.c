@@ -52,6 +52,11 @@ struct csv_lines csv_lines_open(const char *path, ...)
 	return (struct csv_lines){ .file = fopen(full, "re") };
 }
 
+bool csv_lines_next(struct csv_lines *l, int end)
+{
+	return l->file && getdelim(&l->text, &l->room, end, l->file) > 0;
+}
+
 void csv_lines_close(struct csv_lines *l)
 {
 	if (l->file)

@@ -7,7 +7,6 @@
 #define CSV_LIB_FILES_H
 
 #include <dirent.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <sys/types.h>
 
@@ -42,12 +41,13 @@ bool csv_sync_dir(const char *path);
 
 #define CSV_RECORD_EACH(l, end, ...) \
 	for (struct csv_lines l __attribute__((cleanup(csv_lines_close))) = csv_lines_open(__VA_ARGS__); \
-	     l.file && getdelim(&l.text, &l.room, end, l.file) > 0;)
+	     csv_lines_next(&l, end);)
 
 struct csv_dir csv_entries_open(const char *path, ...) __attribute__((format(printf, 1, 2)));
 bool csv_entries_next(struct csv_dir *d);
 void csv_entries_close(struct csv_dir *d);
 struct csv_lines csv_lines_open(const char *path, ...) __attribute__((format(printf, 1, 2)));
+bool csv_lines_next(struct csv_lines *l, int end);
 void csv_lines_close(struct csv_lines *l);
 
 #endif

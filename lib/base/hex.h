@@ -3,7 +3,6 @@
 #ifndef CSV_LIB_HEX_H
 #define CSV_LIB_HEX_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>

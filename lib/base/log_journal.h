@@ -3,8 +3,6 @@
 #ifndef CSV_LIB_LOG_JOURNAL_H
 #define CSV_LIB_LOG_JOURNAL_H
 
-#include <stdbool.h>
-
 /* Sends each line's text and priority to the journal from now on. False, and no change, if journald does not run. */
 bool csv_log_to_journal(void);
 

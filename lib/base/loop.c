@@ -45,8 +45,8 @@ struct loop {
 	bool ended, over;
 };
 
-static __thread struct loop *member;
-static __thread bool completing, owes_notify;
+static thread_local struct loop *member;
+static thread_local bool completing, owes_notify;
 
 static bool leads(const struct loop *l)
 {

@@ -11,8 +11,6 @@
 #ifndef CSV_LIB_LOOP_H
 #define CSV_LIB_LOOP_H
 
-#include <stdbool.h>
-
 #include "csv/err.h"
 
 #define CSV_LOOP_THREADS 9u

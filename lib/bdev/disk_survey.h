@@ -16,7 +16,6 @@
 #define CSV_LIB_DISK_SURVEY_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -113,7 +113,7 @@ static const char *reason_of(struct iscsi_dev *d)
 	return p[0] ? p : "no answer";
 }
 
-static enum csv_err unreachable(struct iscsi_dev *d, const char *portal, const char *reason, struct csv_why *why)
+static enum csv_err fail_to_reach(struct iscsi_dev *d, const char *portal, const char *reason, struct csv_why *why)
 {
 	return csv_fail(why, CSV_UNREACH, "check that the target runs and that the network to it is up",
 			"cannot reach the iSCSI target %.64s at %.60s: %.60s", d->name.target, portal, reason);
@@ -182,7 +182,7 @@ static enum csv_err refused(struct iscsi_dev *d, const char *portal, struct csv_
 				"cannot reach the iSCSI target %.64s at %.60s: %.60s", d->name.target, portal,
 				reason_of(d));
 	default:
-		return unreachable(d, portal, reason_of(d), why);
+		return fail_to_reach(d, portal, reason_of(d), why);
 	}
 }
 
@@ -216,14 +216,14 @@ static enum csv_err attempt(struct iscsi_dev *d, const char *portal, uint64_t de
 		return csv_fail(why, CSV_NOMEM, NULL, "out of memory");
 	if (iscsi_connect_async(d->ctx, portal, login_cb, d)) {
 		snprintf(d->login_error, sizeof(d->login_error), "%s", iscsi_get_error(d->ctx));
-		return unreachable(d, portal, reason_of(d), why);
+		return fail_to_reach(d, portal, reason_of(d), why);
 	}
 	if (!wait_login(d, connect_by) || d->login_status != SCSI_STATUS_GOOD)
-		return unreachable(d, portal, reason_of(d), why);
+		return fail_to_reach(d, portal, reason_of(d), why);
 	if (d->route.relayed && csv_relay_greet(iscsi_get_fd(d->ctx), &d->route.relay, d->route.choice) != CSV_OK)
-		return unreachable(d, portal, "the relay does not serve this node", why);
+		return fail_to_reach(d, portal, "the relay does not serve this node", why);
 	if (iscsi_login_async(d->ctx, login_cb, d) || !wait_login(d, deadline))
-		return name_initiator(d, unreachable(d, portal, "it does not answer the login", why), why);
+		return name_initiator(d, fail_to_reach(d, portal, "it does not answer the login", why), why);
 	if (redirected(d))
 		snprintf(to, size, "%s", iscsi_get_target_address(d->ctx));
 	else if (d->login_status != SCSI_STATUS_GOOD)
@@ -310,7 +310,7 @@ enum csv_err csv_iscsi_login(struct iscsi_dev *d, int index, uint64_t deadline, 
 		snprintf(from, sizeof(from), "%s", to);
 	}
 	if (err == CSV_OK && to[0])
-		err = unreachable(d, portal, "it redirects in a circle", why);
+		err = fail_to_reach(d, portal, "it redirects in a circle", why);
 	if (err == CSV_OK) {
 		d->up = true;
 		note_peer(d);

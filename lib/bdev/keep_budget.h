@@ -15,7 +15,6 @@
 #ifndef CSV_LIB_KEEP_BUDGET_H
 #define CSV_LIB_KEEP_BUDGET_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -49,7 +49,7 @@ unsigned csv_bdev_latency_ms(void)
 
 /* The caller and the device each have a reference. */
 struct probe {
-	_Alignas(CSV_BLOCK_SIZE) uint8_t block[CSV_BLOCK_SIZE];
+	alignas(CSV_BLOCK_SIZE) uint8_t block[CSV_BLOCK_SIZE];
 	struct iovec vec;
 	struct csv_io io;
 	struct csv_flag done;

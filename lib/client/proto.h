@@ -3,8 +3,6 @@
 #ifndef CSV_LIB_PROTO_H
 #define CSV_LIB_PROTO_H
 
-#include <stdbool.h>
-
 #include "csv/proto.h"
 
 /* This build speaks every local protocol from this one up to CSV_PROTO_VERSION. */

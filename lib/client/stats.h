@@ -11,7 +11,6 @@
 #ifndef CSV_LIB_STATS_H
 #define CSV_LIB_STATS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/un.h>
 

@@ -3,8 +3,6 @@
 #ifndef CSV_LIB_CONFIG_H
 #define CSV_LIB_CONFIG_H
 
-#include <stdbool.h>
-
 #include "csv/err.h"
 #include "csv/proto.h"
 

@@ -6,7 +6,6 @@
 #ifndef CSV_LIB_HOLDERS_H
 #define CSV_LIB_HOLDERS_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* The device of the file at `path`, which is relative to `at` as for statx(2), or of `at` if it is empty; 0: none. */

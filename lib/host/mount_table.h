@@ -8,7 +8,6 @@
 #ifndef CSV_LIB_MOUNT_TABLE_H
 #define CSV_LIB_MOUNT_TABLE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/types.h>
 

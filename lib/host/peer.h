@@ -3,7 +3,6 @@
 #ifndef CSV_LIB_PEER_H
 #define CSV_LIB_PEER_H
 
-#include <stdbool.h>
 #include <sys/socket.h>
 
 /* Whether gid is its primary or one of its supplementary groups. cred is the socket's SO_PEERCRED. */

@@ -3,7 +3,6 @@
 #ifndef CSV_LIB_PROCESS_H
 #define CSV_LIB_PROCESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -3,8 +3,6 @@
 #ifndef CSV_LIB_PROTECT_H
 #define CSV_LIB_PROTECT_H
 
-#include <stdbool.h>
-
 /*
  * Exempts the process from the OOM killer, and keeps its allocations from waiting for I/O that it has to serve itself
  * (PR_SET_IO_FLUSHER in prctl(2)). Call it before any thread starts. Children inherit both settings.

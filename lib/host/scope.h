@@ -7,7 +7,6 @@
 #ifndef CSV_LIB_SCOPE_H
 #define CSV_LIB_SCOPE_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "csv/err.h"

@@ -16,7 +16,6 @@
 #ifndef CSV_LIB_RELAY_H
 #define CSV_LIB_RELAY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

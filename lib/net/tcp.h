@@ -3,7 +3,6 @@
 #ifndef CSV_LIB_TCP_H
 #define CSV_LIB_TCP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #define CSV_TCP_ADDRESS_SIZE 128

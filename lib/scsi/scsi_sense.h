@@ -6,7 +6,6 @@
 #ifndef CSV_LIB_SCSI_SENSE_H
 #define CSV_LIB_SCSI_SENSE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -27,7 +27,7 @@ struct directory {
 	_Atomic uint32_t count;
 	struct region region[REGIONS_MAX];
 };
-_Static_assert(sizeof(struct directory) <= ALIGNMENT, "the first region follows the directory");
+static_assert(sizeof(struct directory) <= ALIGNMENT, "the first region follows the directory");
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct directory *directory;

@@ -12,7 +12,6 @@
 #ifndef CSV_LIB_SHM_H
 #define CSV_LIB_SHM_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "csv/err.h"

@@ -10,7 +10,6 @@
 #ifndef CSV_LIB_STATE_H
 #define CSV_LIB_STATE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -7,8 +7,6 @@
 #ifndef CSV_LIB_INIFILE_H
 #define CSV_LIB_INIFILE_H
 
-#include <stdbool.h>
-
 #include "lib/text/textfile.h"
 
 /* A section header or a setting. */

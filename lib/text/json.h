@@ -4,7 +4,6 @@
 #define CSV_LIB_JSON_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <string.h>
 
 /* NULL if the member is missing or no string. */

@@ -2,7 +2,6 @@
 #include "lib/text/nearest.h"
 
 #include <ctype.h>
-#include <stdbool.h>
 #include <string.h>
 #include <strings.h>
 #include <sys/param.h>

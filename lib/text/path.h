@@ -3,7 +3,6 @@
 #ifndef CSV_LIB_PATH_H
 #define CSV_LIB_PATH_H
 
-#include <stdbool.h>
 #include <string.h>
 
 /* Whether an absolute path is the directory or lies below it.  Only the root may end in a slash. */

@@ -2,6 +2,7 @@
 #include "lib/text/size.h"
 
 #include <ctype.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -54,8 +55,7 @@ bool csv_size(const char *text, uint64_t *bytes)
 	if (!whole || shift < 0 || (decimals && !shift))
 		return false;
 	for (size_t i = 0; i < whole; i++)
-		if (__builtin_mul_overflow(value, 10, &value) ||
-		    __builtin_add_overflow(value, (uint64_t)(text[i] - '0'), &value))
+		if (ckd_mul(&value, value, 10) || ckd_add(&value, value, text[i] - '0'))
 			return false;
 	if (value > (uint64_t)INT64_MAX >> shift)
 		return false;

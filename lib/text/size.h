@@ -2,7 +2,6 @@
 #ifndef CSV_LIB_SIZE_H
 #define CSV_LIB_SIZE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define CSV_SIZE_TEXT_MAX 16

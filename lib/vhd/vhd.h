@@ -27,7 +27,6 @@
 #ifndef CSV_LIB_VHD_H
 #define CSV_LIB_VHD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

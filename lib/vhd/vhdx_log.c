@@ -35,7 +35,7 @@ struct log {
 	struct sector {
 		bool valid;	 /* a valid entry starts here */
 		uint32_t change; /* 1 + the index of the change whose page this is, or 0 */
-	} * sectors;
+	} *sectors;
 	uint64_t checked; /* bytes whose checksum was computed */
 };
 

@@ -6,7 +6,6 @@
 #ifndef CSV_LIB_VM_BADGE_H
 #define CSV_LIB_VM_BADGE_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "csv/limits.h"

@@ -3,7 +3,6 @@
 #ifndef CSV_VM_HELPERS_H
 #define CSV_VM_HELPERS_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 struct csv_disk_helper {

@@ -3,7 +3,6 @@
 #ifndef CSV_LIB_VM_MONITOR_H
 #define CSV_LIB_VM_MONITOR_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #define CSV_MONITOR_PATH_SIZE 108 /* unix(7) */

@@ -3,7 +3,6 @@
 #ifndef CSV_LIB_VM_SCOPE_H
 #define CSV_LIB_VM_SCOPE_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "csv/limits.h"

@@ -8,7 +8,6 @@
 #ifndef CSV_LIB_TLS_H
 #define CSV_LIB_TLS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "csv/err.h"

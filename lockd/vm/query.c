@@ -72,7 +72,7 @@ static void on_ended(void *arg, int status)
 	send_reply(run, !WIFEXITED(status) ? CSV_TIMEOUT : cut || !run->helper.len ? CSV_IO : CSV_OK);
 }
 
-static _Noreturn void run_csvadm(const struct csv_daemon *d, int out, const char *topic)
+[[noreturn]] static void run_csvadm(const struct csv_daemon *d, int out, const char *topic)
 {
 	int null = open("/dev/null", O_RDWR | O_CLOEXEC);
 	char program[PATH_MAX];

@@ -6,7 +6,6 @@
 #ifndef CSV_MIGRATE_ROUTE_H
 #define CSV_MIGRATE_ROUTE_H
 
-#include <stdbool.h>
 #include <string.h>
 
 #define CSV_HO_IMPLICIT "implicit"

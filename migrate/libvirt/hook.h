@@ -3,8 +3,6 @@
 #ifndef CSV_LIBVIRT_HOOK_H
 #define CSV_LIBVIRT_HOOK_H
 
-#include <stdbool.h>
-
 #include "migrate/libvirt/domain.h"
 
 #define CSV_HOOK_MESSAGE_MAX 4096

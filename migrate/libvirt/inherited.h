@@ -7,7 +7,6 @@
 #define CSV_LIBVIRT_INHERITED_H
 
 #include <limits.h>
-#include <stdbool.h>
 
 #include "migrate/libvirt/domain.h"
 

@@ -3,8 +3,6 @@
 #ifndef CSV_QEMU_GUEST_H
 #define CSV_QEMU_GUEST_H
 
-#include <stdbool.h>
-
 #include "csv/err.h"
 
 /*

@@ -46,7 +46,9 @@ def golden_lines(name):
 
 def compile_with(version, *words):
     """Runs the compiler with a tree's headers."""
-    run("gcc", "-std=gnu17", "-D_GNU_SOURCE", "-pthread", *words, f"-I{version.tree}", f"-I{version.tree}/include")
+    standard = "-std=gnu17" if version in RELEASES else "-std=gnu23"
+    run("gcc", standard, "-fzero-init-padding-bits=all", "-D_GNU_SOURCE", "-pthread", *words,
+        f"-I{version.tree}", f"-I{version.tree}/include")
 
 
 def locate(version, name):

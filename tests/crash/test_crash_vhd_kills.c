@@ -22,7 +22,7 @@ struct process {
 	struct rig *rig;
 	struct shadow {
 		struct csv_vhd_shadow s;
-		_Alignas(8) uint8_t data[4096];
+		alignas(8) uint8_t data[4096];
 	} shadows[SHADOWS_MAX];
 };
 
@@ -193,7 +193,7 @@ static void test_misplaced_shadow_is_refused(void **state)
 {
 	struct rig *r = vrig_new(&vrig_kinds[RIG_KINDS - 1], 1);
 	struct csv_vhd *d = vrig_open(r, CSV_VHD_WRITE);
-	_Alignas(8) uint8_t data[4096] = { 0 };
+	alignas(8) uint8_t data[4096] = { 0 };
 	struct csv_vhd_shadow s = { .id = data, .data = data, .off = 64 * KIB, .len = sizeof(data) };
 
 	assert_int_equal(csv_vhd_inherit(d, &s, NULL), CSV_DAMAGED);

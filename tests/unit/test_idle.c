@@ -38,7 +38,7 @@ static int teardown(void **state)
 /* Returns the transaction that the write has joined, if it allocates. */
 static uint64_t write_block(uint64_t block, bool io)
 {
-	static _Alignas(CSV_BLOCK_SIZE) char data[CSV_BLOCK_SIZE];
+	static alignas(CSV_BLOCK_SIZE) char data[CSV_BLOCK_SIZE];
 	uint64_t tid = csv_journal_last_tid(&rig.fs);
 
 	idle_change_begins(&mount, io);

@@ -216,7 +216,7 @@ static void flush(struct node *n, struct csv_handle *h)
 #define RECORD (4 * BLOCK)
 
 struct record {
-	_Alignas(CSV_BLOCK_SIZE) uint8_t mem[RECORD];
+	alignas(CSV_BLOCK_SIZE) uint8_t mem[RECORD];
 };
 
 static const struct iovec *pieces(struct call *c, struct record *rec)
@@ -428,10 +428,7 @@ static void test_handoff(void **state)
 	close_disk(destination, armed);
 }
 
-#define TEST(fn, format)                                                                                               \
-	{                                                                                                              \
-#fn "_" #format, fn, setup, teardown, &format                                                          \
-	}
+#define TEST(fn, format) { #fn "_" #format, fn, setup, teardown, &format }
 
 int main(void)
 {

@@ -12,7 +12,7 @@
 #define WRITES 100u
 #define PATH_MS 20000
 
-static _Alignas(BLOCK) char data[MIB], back[MIB];
+static alignas(BLOCK) char data[MIB], back[MIB];
 
 struct write {
 	struct csv_io io;

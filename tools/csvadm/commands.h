@@ -3,8 +3,6 @@
 #ifndef CSV_TOOLS_COMMANDS_H
 #define CSV_TOOLS_COMMANDS_H
 
-#include <stdbool.h>
-
 #include "csv/err.h"
 
 #define CSV_COMMAND_NAME_MAX 64

@@ -147,7 +147,7 @@ static void keep_all(struct rep *r, const uint64_t *list, size_t n, struct csv_d
 }
 
 /* True: the inode is to be kept, and has no name. */
-static bool unreachable(struct rep *r, uint64_t ino, struct csv_disk_inode *d)
+static bool is_to_be_kept(struct rep *r, uint64_t ino, struct csv_disk_inode *d)
 {
 	const struct chk_ient *e = chk_inode_find(&r->c->chunks, ino);
 
@@ -180,7 +180,7 @@ void rep_links(struct rep *r)
 			mend_count(r, ino, d);
 		else if (r->f[i].id == CSV_CHECK_INODE_PARENT && e)
 			set_parent(r, ino, ino == r->sb.root_inode ? ino : rep_block_of(r, e->from), d);
-		else if (r->f[i].id == CSV_CHECK_INODE_UNREACHABLE && unreachable(r, ino, d))
+		else if (r->f[i].id == CSV_CHECK_INODE_UNREACHABLE && is_to_be_kept(r, ino, d))
 			lost[n++] = ino;
 		rep_relieve(r);
 	}

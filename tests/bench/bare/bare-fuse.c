@@ -20,7 +20,6 @@
 #include <poll.h>
 #include <pthread.h>
 #include <sched.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -60,7 +59,7 @@ struct slot {
 	char data[MAX_IO + PAGE];
 };
 
-static _Alignas(PAGE) struct slot slots[SLOTS];
+static alignas(PAGE) struct slot slots[SLOTS];
 static int fuse_fd, file_fd;
 static uint64_t file_size;
 

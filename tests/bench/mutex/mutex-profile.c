@@ -25,7 +25,7 @@ struct counter {
 
 static struct counter (*tables)[LOCKS];
 static _Atomic unsigned threads;
-static __thread struct counter *table, overflow;
+static thread_local struct counter *table, overflow;
 
 static struct counter *count(const void *lock, const void *caller)
 {

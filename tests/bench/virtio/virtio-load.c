@@ -14,7 +14,6 @@
 #include <linux/virtio_blk.h>
 #include <linux/virtio_ring.h>
 #include <poll.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -47,7 +46,7 @@ static struct {
 	uint64_t answers, with_latency[LATENCY_MAX_US + 1];
 } g;
 
-static _Noreturn void fail(const char *what)
+[[noreturn]] static void fail(const char *what)
 {
 	fprintf(stderr, "virtio-load: %s\n", what);
 	exit(1);

@@ -61,7 +61,7 @@ static struct request requests[MAX_REQUESTS];
 static unsigned queued;
 static aio_context_t context;
 
-__attribute__((noreturn)) static void fail(const char *what, const char *why)
+[[noreturn]] static void fail(const char *what, const char *why)
 {
 	printf("E %s: %s\n", what, why);
 	exit(1);
@@ -95,7 +95,7 @@ static unsigned submit(const char *what)
 		list[i] = &requests[i].iocb;
 	if (syscall(SYS_io_submit, context, (long)count, list) != count)
 		fail(what, strerror(errno));
-	for (long done = 0, got; done<count; done += got> 0 ? got : 0) {
+	for (long done = 0, got; done < count; done += got > 0 ? got : 0) {
 		got = syscall(SYS_io_getevents, context, count - done, count - done, events + done, NULL);
 		if (got < 0 && errno != EINTR) /* SIGSTOP interrupts the wait */
 			fail(what, strerror(errno));

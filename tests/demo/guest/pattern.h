@@ -10,7 +10,6 @@
 #ifndef CSV_DEMO_PATTERN_H
 #define CSV_DEMO_PATTERN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

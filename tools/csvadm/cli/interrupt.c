@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -29,7 +28,7 @@ static bool pass_on(int from, int to)
 	return n > 0;
 }
 
-static _Noreturn void stand_in(pid_t child, struct pollfd from[STREAMS])
+[[noreturn]] static void stand_in(pid_t child, struct pollfd from[STREAMS])
 {
 	int status = 0;
 

@@ -3,8 +3,6 @@
 #ifndef CSV_TOOLS_RELEASED_H
 #define CSV_TOOLS_RELEASED_H
 
-#include <stdbool.h>
-
 enum csv_release {
 	CSV_RELEASE_0_1,
 	CSV_RELEASE_0_2,

@@ -31,9 +31,9 @@ static void on_lock(void *arg, const struct csv_msg *msg)
 
 static const char *range_state(uint32_t state)
 {
-	static const char *const names[] = {
-		[CSV_BRL_HELD] = "holds", [CSV_BRL_BEHIND] = "waits", [CSV_BRL_FROZEN] = "frozen"
-	};
+	static const char *const names[] = { [CSV_BRL_HELD] = "holds",
+					     [CSV_BRL_BEHIND] = "waits",
+					     [CSV_BRL_FROZEN] = "frozen" };
 
 	return state < sizeof(names) / sizeof(names[0]) ? names[state] : "?";
 }

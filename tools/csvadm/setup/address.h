@@ -3,8 +3,6 @@
 #ifndef CSV_TOOLS_SETUP_ADDRESS_H
 #define CSV_TOOLS_SETUP_ADDRESS_H
 
-#include <stdbool.h>
-
 #include "csv/err.h"
 #include "tools/csvadm/setup/coroconf.h"
 

@@ -6,7 +6,6 @@
 #ifndef CSV_TOOLS_SETUP_COROCONF_H
 #define CSV_TOOLS_SETUP_COROCONF_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define CSV_CORO_NODES 64

@@ -3,7 +3,6 @@
 #ifndef CSV_TOOLS_SETUP_ETC_H
 #define CSV_TOOLS_SETUP_ETC_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/types.h>
 

@@ -4,7 +4,6 @@
 #define CSV_TOOLS_SETUP_FSTAB_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #define CSV_FSTAB "/etc/fstab"

@@ -21,9 +21,9 @@
 #define POLL_MS 100
 #define QDEVICE_DIR "/run/corosync-qdevice"
 
-static const char *const names[] = {
-	[CSV_COROSYNC] = "corosync", [CSV_LOCKD] = "csvlockd", [CSV_QDEVICE] = "corosync-qdevice"
-};
+static const char *const names[] = { [CSV_COROSYNC] = "corosync",
+				     [CSV_LOCKD] = "csvlockd",
+				     [CSV_QDEVICE] = "corosync-qdevice" };
 
 bool csv_has_systemd(void)
 {

@@ -6,8 +6,6 @@
 #ifndef CSV_TOOLS_VHD_FORMAT_H
 #define CSV_TOOLS_VHD_FORMAT_H
 
-#include <stdbool.h>
-
 #include "lib/vhd/vhd.h"
 #include "tools/csvadm/csvadm.h"
 

@@ -3,8 +3,6 @@
 #ifndef CSV_TOOLS_VHD_GUARD_H
 #define CSV_TOOLS_VHD_GUARD_H
 
-#include <stdbool.h>
-
 #include "lib/vhd/vhd.h"
 
 /*

@@ -4,7 +4,6 @@
 #define CSV_TOOLS_VM_DEFINITION_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 #include "tools/csvadm/csvadm.h"
 

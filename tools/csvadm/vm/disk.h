@@ -3,7 +3,6 @@
 #ifndef CSV_TOOLS_VM_DISK_H
 #define CSV_TOOLS_VM_DISK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "tools/csvadm/csvadm.h"

@@ -4,7 +4,6 @@
 #define CSV_TOOLS_VM_FIRMWARE_H
 
 #include <limits.h>
-#include <stdbool.h>
 
 #include "csv/err.h"
 

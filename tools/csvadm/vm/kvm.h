@@ -3,8 +3,6 @@
 #ifndef CSV_TOOLS_VM_KVM_H
 #define CSV_TOOLS_VM_KVM_H
 
-#include <stdbool.h>
-
 #include "csv/err.h"
 
 /* Boots a small guest, which takes a fraction of a second where KVM works. False: *why has the reason. */

@@ -3,8 +3,6 @@
 #ifndef CSV_TOOLS_VM_RELEASE_H
 #define CSV_TOOLS_VM_RELEASE_H
 
-#include <stdbool.h>
-
 #include "lib/client/client.h"
 
 /* Whether the VM has a handoff that is not committed yet. If so, *handoff is its record. */

@@ -3,7 +3,6 @@
 #ifndef CSV_TOOLS_VOLUME_CLONES_H
 #define CSV_TOOLS_VOLUME_CLONES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "csv/disk.h"

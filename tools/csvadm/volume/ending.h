@@ -3,7 +3,6 @@
 #ifndef CSV_TOOLS_ENDING_H
 #define CSV_TOOLS_ENDING_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* Whether a process (its name in /proc) runs csvfs, also one that an upgrade has replaced. */
