@@ -78,7 +78,7 @@ enum csv_err csv_text_read(int fd, const char *name, char **text, struct csv_why
 	enum csv_err err = CSV_OK;
 	const char *kind;
 	size_t len = 0;
-	ssize_t n;
+	ssize_t n = 0;
 
 	*text = NULL;
 	if (!data)
