@@ -190,7 +190,7 @@ static enum csv_err look(struct falloc *f, bool punch, uint64_t *size)
 		f->freed = (struct blocks){ f->first, f->last };
 		if (!err && punch && f->first < f->last) {
 			err = f->ctx->exact_punch ? CSV_OK : thin_widen_punch(fs, inode, &f->freed);
-			if (!err)
+			if (!err && !f->ctx->many_groups)
 				err = csv_map_groups(fs, inode, f->freed.first, f->freed.end - f->freed.first, &groups);
 		}
 		csv_buf_put(fs, inode);
@@ -210,6 +210,27 @@ static enum csv_err grow(struct falloc *f, bool keep_size, uint64_t size)
 	return err ? err : course(f, keep_size ? step_touch : step_size, 0, 1);
 }
 
+/* Fills the holes from the block `pos` to the end of the range. */
+static enum csv_err allocate_from(struct falloc *f, uint64_t pos)
+{
+	uint64_t len = blk_ceil(f->end) - pos;
+	enum csv_err err = course_rest(f, step_alloc, &pos, &len);
+
+	f->ctx->allocated_to = err ? pos : 0;
+	return err;
+}
+
+/*
+ * A large range takes one run for every few groups, and each run would search all that the earlier ones have mapped. So
+ * the rest is allocated first.  The file was unlocked between the runs, so the last run still covers the whole range.
+ */
+static enum csv_err allocate_rest(struct falloc *f)
+{
+	uint64_t pos = f->ctx->allocated_to;
+
+	return pos > blk_floor(f->off) && pos < blk_ceil(f->end) ? allocate_from(f, pos) : CSV_OK;
+}
+
 static enum csv_err punch(struct falloc *f)
 {
 	uint64_t size;
@@ -227,9 +248,11 @@ static enum csv_err preallocate(struct falloc *f, bool keep_size)
 	uint64_t size;
 	enum csv_err err = look(f, false, &size);
 
+	if (!err)
+		err = allocate_rest(f);
 	f->reserves = !err && f->ctx->reserves && f->end - f->off >= (size > f->end ? size : f->end) / 2;
 	if (!err)
-		err = course(f, step_alloc, blk_floor(f->off), blk_ceil(f->end));
+		err = allocate_from(f, blk_floor(f->off));
 	return err ? err : grow(f, keep_size, size);
 }
 
@@ -239,11 +262,13 @@ static enum csv_err zero_range(struct falloc *f, bool keep_size)
 	enum csv_err err = look(f, false, &size);
 
 	if (!err)
+		err = allocate_rest(f);
+	if (!err)
 		err = zero_edges(f);
 	if (!err)
 		err = zero_course(f, step_unwrite, f->first, f->last);
 	if (!err)
-		err = course(f, step_alloc, blk_floor(f->off), blk_ceil(f->end));
+		err = allocate_from(f, blk_floor(f->off));
 	return err ? err : grow(f, keep_size, size);
 }
 
@@ -275,6 +300,8 @@ enum csv_err csv_fallocate(struct csv_ctx *ctx, struct csv_iref ref, int mode, u
 		err = zero_range(&f, keep);
 	else
 		err = CSV_NOTSUP;
+	if (!err)
+		ctx->many_groups = false;
 	if (!err && tid)
 		*tid = f.tid;
 	return err;

@@ -50,7 +50,7 @@ static enum csv_err look(struct trunc *tr, uint64_t *old)
 	if (!err) {
 		*old = csv_le64_get(csv_inode_of(inode)->size);
 		tr->shrink = tr->size <= *old;
-		if (tr->shrink)
+		if (tr->shrink && !tr->ctx->many_groups)
 			err = csv_map_groups(fs, inode, tr->first, CSV_MAP_BLOCKS_MAX - tr->first, &groups);
 		csv_buf_put(fs, inode);
 	}
@@ -134,5 +134,7 @@ enum csv_err csv_truncate(struct csv_ctx *ctx, struct csv_iref ref, uint64_t siz
 		if (!err && more)
 			err = csv_op_pace(ctx, &steps);
 	}
+	if (!err)
+		ctx->many_groups = false;
 	return err;
 }

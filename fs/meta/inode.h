@@ -45,6 +45,9 @@ struct csv_ctx {
 	 * them for the operation that has just freed that block.  Called with fs->meta held.  NULL: no other operation runs.
 	 */
 	bool (*hold_new)(struct csv_ctx *ctx, uint64_t ino);
+	/* A long operation leaves these for its next run.  They only save time. */
+	uint64_t allocated_to;  /* a preallocation ran out of groups at this block of the file; 0: it did not */
+	bool many_groups;       /* it frees from more groups than can be held, so each step asks for its own */
 	struct csv_receipt *receipt; /* C2: the operation's last transaction signs it; NULL: none */
 };
 /* For who runs an operation again: adds ctx->need to ctx->ags; false if nothing new came in. */

@@ -66,6 +66,7 @@ enum csv_err csv_op_groups(struct csv_ctx *ctx, const struct csv_agset *groups)
 
 	for (unsigned i = 0; i < groups->n; i++)
 		missing += !csv_agset_has(&ctx->ags, groups->ag[i]);
+	ctx->many_groups |= ctx->ags.n + missing > CSV_AGSET_MAX;
 	if (!missing || ctx->keep_blocks || ctx->ags.n + missing > CSV_AGSET_MAX)
 		return CSV_OK;
 	for (unsigned i = 0; i < groups->n; i++)
