@@ -169,8 +169,11 @@ static void mark_home(struct csv_journal *j, struct csv_jimage **img, size_t n)
 			break;
 	pthread_mutex_lock(&j->mutex);
 	for (size_t i = 0; i < n; i++) {
+		const struct csv_block_hdr *hdr = img[i]->data;
 		struct csv_cbuf *b = img[i]->buf;
 
+		if (csv_le32_get(hdr->magic) == CSV_MAGIC_AG)
+			csv_changes_note(&j->changes, (uint32_t)csv_le64_get(hdr->owner), j->head_version + 1);
 		if (!b) /* superseded while it was on its way */
 			continue;
 		CSV_ASSERT(b->committed == img[i]);

@@ -64,6 +64,11 @@ enum csv_err csv_jhead_read(struct csv_bdev *dev, const struct csv_super *sb, ui
 		h->features_known = csv_le64_get(d->features_known);
 		h->version = csv_le64_get(d->hdr.version);
 		h->start = blkno;
+		h->changes.since = csv_le64_get(d->changes_since);
+		for (unsigned i = 0; i < CSV_JHEAD_CHANGES; i++) {
+			h->changes.group[i] = csv_le32_get(d->changed_group[i]);
+			h->changes.version[i] = csv_le32_get(d->changed_version[i]);
+		}
 	}
 	free(d);
 	return err;
@@ -91,10 +96,11 @@ enum csv_err csv_journal_features(struct csv_bdev *dev, const struct csv_super *
 
 enum csv_err csv_jhead_write(struct csv_bdev *dev, const struct csv_super *sb, struct csv_jhead *h)
 {
-	return csv_jhead_write_with(dev, sb, h, CSV_IO_PATIENT);
+	return csv_jhead_write_with(dev, sb, h, NULL, CSV_IO_PATIENT);
 }
 
-enum csv_err csv_jhead_write_with(struct csv_bdev *dev, const struct csv_super *sb, struct csv_jhead *h, unsigned flags)
+enum csv_err csv_jhead_write_with(struct csv_bdev *dev, const struct csv_super *sb, struct csv_jhead *h,
+				  const struct csv_jchanges *changes, unsigned flags)
 {
 	uint64_t blkno = h->start;
 	struct csv_disk_jhead *d = aligned_alloc(CSV_BLOCK_SIZE, CSV_BLOCK_SIZE);
@@ -108,6 +114,11 @@ enum csv_err csv_jhead_write_with(struct csv_bdev *dev, const struct csv_super *
 	d->tail_pos = csv_le64_of(h->tail_pos);
 	d->tail_seq = csv_le64_of(h->tail_seq);
 	d->features_known = csv_le64_of(h->leaving ? 0 : CSV_FEATURES_INCOMPAT_KNOWN);
+	d->changes_since = csv_le64_of(changes ? changes->since : 0);
+	for (unsigned i = 0; changes && i < CSV_JHEAD_CHANGES; i++) {
+		d->changed_group[i] = csv_le32_of(changes->group[i]);
+		d->changed_version[i] = csv_le32_of(changes->version[i]);
+	}
 	csv_block_seal(d, blkno);
 	/* Blocks before the tail are overwritten next: a head that is not durable would lead replay into them. */
 	err = csv_bdev_write(dev, blkno << CSV_BLOCK_SHIFT, d, CSV_BLOCK_SIZE, CSV_IO_FUA | flags);

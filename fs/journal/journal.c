@@ -29,6 +29,7 @@ static void take_head(struct csv_journal *j, const struct csv_jhead *h)
 {
 	j->start = h->start;
 	j->head_version = h->version;
+	csv_changes_begin(&j->changes, h->version);
 	j->features_declared = h->features_known == CSV_FEATURES_INCOMPAT_KNOWN;
 	j->tail_pos = j->commit_pos = h->tail_pos;
 	j->tail_seq = j->commit_seq = h->tail_seq;

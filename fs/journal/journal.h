@@ -130,6 +130,13 @@ enum csv_err csv_journal_untouched(struct csv_bdev *dev, const struct csv_super 
 enum csv_err csv_journal_features(struct csv_bdev *dev, const struct csv_super *sb, uint32_t slot, uint32_t incarnation,
 				  uint64_t *known, struct csv_why *why);
 
+/*
+ * The groups whose headers another slot has written home since its head had the version *seen, which is 0 at first and
+ * is updated.  False: any group may have changed.
+ */
+bool csv_journal_changes(struct csv_fs *fs, uint32_t slot, uint64_t *seen, uint32_t groups[CSV_JHEAD_CHANGES],
+			 unsigned *n);
+
 /* ---- replay (journal/replay.c): takes no cluster lock, needs no csv_fs ------ */
 struct csv_replay_ops {
 	/*

@@ -11,6 +11,7 @@
  *   tags.c        the buffers of one lock
  *   head.c        first block of a journal
  *   stamp.c       the head as a witness against a rollback
+ *   changes.c     the head's list of changed groups
  *   scan.c        reading a journal back; replay.c what recovery does with it
  *   shadow.c      copies in shared memory; inherit.c what a successor does with them
  *   journal.c     open, close
@@ -98,6 +99,12 @@ struct csv_jstamp {
 	bool unflushed; /* some of these writes were not durable yet */
 };
 
+/* As in struct csv_disk_jhead. */
+struct csv_jchanges {
+	uint64_t since;
+	uint32_t group[CSV_JHEAD_CHANGES], version[CSV_JHEAD_CHANGES];
+};
+
 struct csv_journal {
 	struct csv_fs *fs;
 	uint64_t start;         /* block of the head */
@@ -107,6 +114,7 @@ struct csv_journal {
 	uint64_t head_version;  /* home_lock */
 	bool features_declared; /* the head was written by this release, and not by the one before a reload */
 	struct csv_jstamp stamp; /* home_lock */
+	struct csv_jchanges changes; /* home_lock */
 
 	pthread_mutex_t mutex;  /* all below */
 	pthread_cond_t wake;    /* the commit thread, and operations that wait for the end of `quiet` */
@@ -203,6 +211,7 @@ struct csv_jhead {
 	uint64_t features_known; /* as read; a write stores this program's */
 	uint64_t version;       /* of the block */
 	uint64_t start;         /* of the journal: where the head lies */
+	struct csv_jchanges changes; /* as read */
 };
 /* Where the journal of a slot begins. Of a slot that was added later its block is asked, whose errors these are. */
 enum csv_err csv_journal_place(struct csv_bdev *dev, const struct csv_super *sb, uint32_t slot, uint64_t *start,
@@ -211,8 +220,15 @@ enum csv_err csv_jhead_read(struct csv_bdev *dev, const struct csv_super *sb, ui
 			    struct csv_why *why);
 /* Durable when it returns; version grows by one, also in *h. */
 enum csv_err csv_jhead_write(struct csv_bdev *dev, const struct csv_super *sb, struct csv_jhead *h);
-/* The same, but it waits for a full array only with CSV_IO_PATIENT in `flags`. */
-enum csv_err csv_jhead_write_with(struct csv_bdev *dev, const struct csv_super *sb, struct csv_jhead *h, unsigned flags);
+/* The same with a list of changes, or NULL.  It waits for a full array only with CSV_IO_PATIENT in `flags`. */
+enum csv_err csv_jhead_write_with(struct csv_bdev *dev, const struct csv_super *sb, struct csv_jhead *h,
+				  const struct csv_jchanges *changes, unsigned flags);
+
+/* changes.c */
+/* `version` is that of the head on the LUN. */
+void csv_changes_begin(struct csv_jchanges *c, uint64_t version);
+/* The group's header is home and flushed.  `version` is that of the next head. */
+void csv_changes_note(struct csv_jchanges *c, uint32_t ag, uint64_t version);
 
 /* stamp.c */
 /* Writes the head of the open journal, and notes it as a witness; home_lock held. */

@@ -60,7 +60,7 @@ enum csv_err csv_stamp_write_head(struct csv_journal *j, struct csv_jhead *h, un
 	now = stamp_now(fs);
 	err = csv_fs_state(fs);
 	if (err == CSV_OK)
-		err = csv_jhead_write_with(fs->dev, &fs->sb, h, flags);
+		err = csv_jhead_write_with(fs->dev, &fs->sb, h, &j->changes, flags);
 	if (err != CSV_OK)
 		return err;
 	j->head_version = h->version;

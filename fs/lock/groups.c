@@ -265,6 +265,7 @@ static bool worth_choosing(struct csv_groups *g, struct csv_fs *fs)
 
 	if (!g->rescanned && !untried_has_room(g, fs)) {
 		g->rescanned = true;
+		csv_alloc_doubt_counts(fs);
 		csv_alloc_free_blocks(fs, &unused);
 	}
 	return untried_has_room(g, fs) || (g->ntried < fs->sb.ag_count && g->ntried < CHOSEN_MAX);

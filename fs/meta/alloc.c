@@ -3,15 +3,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "fs/disk/buf_priv.h"
-#include "fs/disk/super.h"
 #include "fs/meta/alloc_priv.h"
 #include "lib/base/log.h"
 #include "lib/base/thread.h"
-
-/* Group headers read at once. */
-#define SCAN_BATCH 256u
-#define SCAN_INTERVAL_NS 1000000000ull
 
 bool csv_agset_has(const struct csv_agset *set, uint32_t ag)
 {
@@ -103,104 +97,6 @@ enum csv_err csv_alloc_sync(struct csv_fs *fs, struct csv_res res)
 	return err;
 }
 
-static void set_hint(struct csv_alloc *a, uint32_t ag, uint64_t nfree)
-{
-	pthread_mutex_lock(&a->mutex);
-	a->ag[ag].hint = a->ag[ag].damaged & CSV_AG_BITMAPS ? 0 : nfree;
-	a->ag[ag].known = true;
-	pthread_mutex_unlock(&a->mutex);
-}
-
-void csv_alloc_saw(struct csv_group *g)
-{
-	set_hint(g->fs->alloc, g->ag, csv_le64_get(g->d->free_total));
-}
-
-/* Takes a header's count if it is good; one that is just being written by another node keeps the old hint. */
-static void scan_one(struct csv_fs *fs, uint32_t ag, const void *page)
-{
-	const struct csv_disk_ag *d = page;
-
-	if (csv_block_verify(page, fs->sb.uuid, csv_ag_first(&fs->sb, ag), CSV_MAGIC_AG, NULL) == CSV_OK &&
-	    csv_verifier_of(CSV_MAGIC_AG)(&fs->sb, page, NULL) == CSV_OK)
-		set_hint(fs->alloc, ag, csv_le64_get(d->free_total));
-}
-
-/* Reads headers of groups [from, from + n) past the cache, but for those in it. */
-static enum csv_err scan_some(struct csv_fs *fs, uint32_t from, uint32_t n, uint8_t *pages)
-{
-	struct csv_bdev_batch *batch;
-	bool cached[SCAN_BATCH];
-	enum csv_err err;
-
-	err = csv_bdev_batch_begin(fs->dev, &batch);
-	if (err != CSV_OK)
-		return err;
-	for (uint32_t i = 0; i < n; i++) {
-		uint64_t block = csv_ag_first(&fs->sb, from + i);
-		void *page = pages + (size_t)i * CSV_BLOCK_SIZE;
-
-		csv_fs_lock_shared(fs);
-		cached[i] = csv_cache_peek(fs, block, page);
-		csv_fs_unlock(fs);
-		if (!cached[i])
-			csv_bdev_batch_read(batch, block << CSV_BLOCK_SHIFT, page, CSV_BLOCK_SIZE);
-	}
-	err = csv_bdev_batch_wait(batch);
-	for (uint32_t i = 0; i < n && err == CSV_OK; i++) {
-		const struct csv_disk_ag *d = (const void *)(pages + (size_t)i * CSV_BLOCK_SIZE);
-
-		if (cached[i])
-			set_hint(fs->alloc, from + i, csv_le64_get(d->free_total));
-		else
-			scan_one(fs, from + i, d);
-	}
-	return err;
-}
-
-static enum csv_err scan(struct csv_fs *fs)
-{
-	uint8_t *pages = aligned_alloc(CSV_BLOCK_SIZE, (size_t)SCAN_BATCH * CSV_BLOCK_SIZE);
-	enum csv_err err = CSV_OK;
-
-	if (!pages)
-		return CSV_NOMEM;
-	for (uint32_t ag = 0; ag < fs->sb.ag_count && err == CSV_OK; ag += SCAN_BATCH)
-		err = scan_some(fs, ag, fs->sb.ag_count - ag < SCAN_BATCH ? fs->sb.ag_count - ag : SCAN_BATCH, pages);
-	free(pages);
-	return err;
-}
-
-uint64_t csv_alloc_free_known(struct csv_fs *fs)
-{
-	struct csv_alloc *a = fs->alloc;
-	uint64_t sum = 0;
-
-	pthread_mutex_lock(&a->mutex);
-	for (uint32_t i = 0; i < fs->sb.ag_count; i++)
-		sum += a->ag[i].hint;
-	pthread_mutex_unlock(&a->mutex);
-	return sum;
-}
-
-enum csv_err csv_alloc_free_blocks(struct csv_fs *fs, uint64_t *free_blocks)
-{
-	struct csv_alloc *a = fs->alloc;
-	uint64_t now = fs->env->mono_ns(fs->env);
-	enum csv_err err = CSV_OK;
-	bool due;
-
-	pthread_mutex_lock(&a->mutex);
-	due = a->scanned_ns == 0 || now - a->scanned_ns > SCAN_INTERVAL_NS;
-	if (due)
-		a->scanned_ns = now ? now : 1;
-	pthread_mutex_unlock(&a->mutex);
-	if (due)
-		err = scan(fs);
-	*free_blocks = csv_alloc_free_known(fs);
-	return err;
-}
-
 uint32_t csv_alloc_region(const struct csv_fs *fs)
 {
 	uint32_t slot = fs->slot < fs->sb.slots ? fs->slot : 0;
@@ -282,11 +178,12 @@ bool csv_alloc_candidate(struct csv_fs *fs, const struct csv_agset *set, uint64_
 	struct csv_alloc *a = fs->alloc;
 	uint32_t n = fs->sb.ag_count, best = UINT32_MAX;
 	uint32_t start = csv_alloc_region(fs);
+	uint64_t most = fs->sb.ag_blocks - csv_ag_own(fs->sb.ag_blocks); /* No group beats an empty one. */
 
+	if (want > most)
+		want = most;
 	pthread_mutex_lock(&a->mutex);
-	for (uint32_t k = 0; k < n; k++) {
-		uint32_t i = (start + k) % n;
-
+	for (uint32_t k = 0, i = start; k < n; k++, i = i + 1 < n ? i + 1 : 0) {
 		/* The set is searched last, because few groups beat the best one. */
 		if ((best != UINT32_MAX && a->ag[i].hint <= a->ag[best].hint) || csv_agset_has(set, i))
 			continue;

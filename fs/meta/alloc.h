@@ -99,7 +99,9 @@ void csv_spares_read(struct csv_fs *fs, uint32_t ag, unsigned want);
  * second: what other nodes do shows when it has gone home (docs/internals/JOURNAL.md). Blocks; not with fs->meta held.
  */
 enum csv_err csv_alloc_free_blocks(struct csv_fs *fs, uint64_t *free_blocks);
-uint64_t csv_alloc_free_known(struct csv_fs *fs); /* the same as of the last count; reads nothing */
+/* The next count reads every header, and so also finds what other nodes have written home but not yet announced. */
+void csv_alloc_doubt_counts(struct csv_fs *fs);
+uint64_t csv_alloc_free_known(struct csv_fs *fs); /* the free blocks as of the last count; reads nothing */
 /*
  * Freed blocks that wait for their commit or discard (J2). An operation that gets NOSPC from all groups while this is not
  * 0 waits for the commit, then for the discards (csv_discard_wait_async), and tries once more.

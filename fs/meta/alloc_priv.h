@@ -2,7 +2,8 @@
 /*
  * Inside of the allocator.
  *
- *   alloc.c          sets of groups, hints, free space
+ *   alloc.c          sets of groups, hints
+ *   alloc_count.c    free space
  *   alloc_group.c    one group: what is free, taking and giving back
  *   alloc_pending.c  freed blocks that wait for their commit, and their discard (J2)
  *   discard.c        discards under way
@@ -42,7 +43,7 @@ struct csv_ag_mem {
 	unsigned damaged;               /* parts */
 	uint64_t hint;                  /* free blocks, as last seen */
 	uint64_t busy_ns;               /* when another node was last seen to have it */
-	bool known;                     /* hint has been seen */
+	bool counted;                   /* the next count need not read its header */
 	struct csv_pending *pending;    /* sorted by off, disjoint */
 	unsigned npending, room;
 	unsigned discards;              /* batches with blocks of this group */
@@ -71,6 +72,7 @@ struct csv_alloc {
 	bool pumping, no_discard;
 	pthread_cond_t settled;         /* a batch is over */
 	uint64_t scanned_ns;            /* last time that headers were read for csv_alloc_free_blocks() */
+	uint64_t head_seen[CSV_SLOTS_MAX]; /* for csv_journal_changes() */
 };
 
 /* One group within an operation. */
@@ -177,8 +179,10 @@ uint32_t csv_bits_next(const uint8_t *bits, uint32_t from, uint32_t end, bool va
 /* Number of clear bits in [0, n). */
 uint32_t csv_bits_count_clear(const uint8_t *bits, uint32_t n);
 
-/* ---- alloc.c ----------------------------------------------------------------- */
+/* ---- alloc_count.c ----------------------------------------------------------- */
 void csv_alloc_saw(struct csv_group *g); /* keeps the hint */
+
+/* ---- alloc.c ----------------------------------------------------------------- */
 /*
  * Takes the result of a step that has read `parts` of a group and changed nothing.  Damage becomes NOSPC, so that the
  * caller goes on to the next group, and these parts are not used again by this process.  Other results are returned.

@@ -190,15 +190,20 @@ static_assert(sizeof(struct csv_disk_orphans) == 4096, "orphans are a block");
 
 /* ---- journal -------------------------------------------------------------- */
 
+#define CSV_JHEAD_CHANGES 48u
 /* First block of a journal, written directly.  Positions count blocks from the journal's start. */
 struct csv_disk_jhead {
 	struct csv_block_hdr hdr;       /* hdr.slot, hdr.incarnation: whose life */
 	csv_le64 tail_pos;              /* 1 .. journal_blocks-1: where the oldest needed transaction starts */
 	csv_le64 tail_seq;              /* its sequence */
 	csv_le64 features_known;        /* the incompatible features that its writer supports; 0 before release 0.3.0 */
-	uint8_t pad[4096 - 64 - 24];
+	csv_le64 changes_since;         /* the list has every group that was changed after this version; 0: no list */
+	csv_le32 changed_group[CSV_JHEAD_CHANGES];   /* newest first */
+	csv_le32 changed_version[CSV_JHEAD_CHANGES]; /* low half of the first version that was written afterwards */
+	uint8_t pad[4096 - 64 - 32 - 8 * CSV_JHEAD_CHANGES];
 };
 static_assert(sizeof(struct csv_disk_jhead) == 4096, "journal head is a block");
+static_assert(offsetof(struct csv_disk_jhead, pad) <= 512, "a torn write leaves the old head or the new one");
 
 struct csv_disk_jdesc_entry {
 	csv_le64 block;                 /* home */

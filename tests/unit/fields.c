@@ -82,6 +82,9 @@ static const struct field jhead[] = {
 	F(csv_disk_jhead, tail_pos, "journal-damaged", true),
 	F(csv_disk_jhead, tail_seq, "journal-damaged journal-gap", true),
 	F(csv_disk_jhead, features_known, NOBODY),
+	F(csv_disk_jhead, changes_since, NOBODY),
+	A(csv_disk_jhead, changed_group, NOBODY),
+	A(csv_disk_jhead, changed_version, NOBODY),
 };
 SHAPE(jhead, "Journal", 0, csv_disk_jhead, jhead);
 
