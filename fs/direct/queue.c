@@ -2,6 +2,8 @@
 /*
  * The loop takes requests from the ring and starts them.  Any thread may complete one.  A request is in one of three
  * places: in the engine, `ready` for the loop to start its next piece, or `held` until the timer.
+ *
+ * The loop ends when a whole period of the timer has passed without a request.  The ring stays started meanwhile.
  */
 #include "fs/direct/queue.h"
 
@@ -24,6 +26,7 @@
 #include "lib/bdev/iov.h"
 
 #define THREADS 3u
+#define RETRY_US 100000
 #define REQUESTS_MAX 128u
 #define PIECE_MAX (1u << 20)
 #define PIECE_SEGMENTS 257	/* 1 MiB in pages that are not aligned */
@@ -61,7 +64,8 @@ struct queue {
 	unsigned taken, in_engine, served;
 	size_t writing;
 	enum csv_err stuck; /* why CSV_QUEUE_NO_WAIT ends the run */
-	bool sleeps, timed, stopped, interrupted, warned;
+	bool active;	    /* it has taken a request since the timer last expired */
+	bool started, idle, sleeps, timed, stopped, interrupted, warned;
 	struct ring ring;
 };
 
@@ -85,7 +89,7 @@ static size_t writing_of(const struct request *req)
 
 static bool is_ending(const struct queue *q)
 {
-	return q->stopped || q->interrupted || q->stuck || q->ring.broken;
+	return q->stopped || q->interrupted || q->idle || q->stuck || q->ring.broken;
 }
 
 static bool peek(void *arg)
@@ -130,7 +134,8 @@ static void read_events(struct queue *q)
 		q->stopped |= events[n].data.u32 == STOP;
 		if (events[n].data.u32 != TIMER)
 			continue;
-		q->timed = false;
+		q->idle = !q->active && !q->taken;
+		q->timed = q->active = false;
 		q->warned &= !csv_list_empty(&q->held);
 		for (struct request *req; (req = first(&q->held));)
 			move(req, &q->ready);
@@ -305,6 +310,7 @@ static struct request *take(struct queue *q)
 	req->done = 0;
 	q->writing += writing_of(req);
 	q->taken++;
+	q->active = true;
 	return req;
 }
 
@@ -334,20 +340,53 @@ static enum csv_loop_result serve(void *arg)
 	return ended ? CSV_LOOP_ENDED : req ? CSV_LOOP_SERVED : CSV_LOOP_EMPTY;
 }
 
-static bool arm(void *arg)
+/* With the lock.  If there is no work, the next work makes q->epoll readable. */
+static bool prepare_to_sleep(struct queue *q)
 {
-	struct queue *q = arg;
-	bool has_work;
-
-	pthread_mutex_lock(&q->lock);
-	read_events(q);
 	summarize(q);
 	if (q->takes)
 		ring_arm(&q->ring);
-	has_work = peek(q);
-	q->sleeps = !has_work;
+	q->sleeps = !peek(q);
+	return q->sleeps;
+}
+
+static bool arm(void *arg)
+{
+	struct queue *q = arg;
+	bool sleeps;
+
+	pthread_mutex_lock(&q->lock);
+	read_events(q);
+	sleeps = prepare_to_sleep(q);
+	if (sleeps && !q->taken)
+		start_timer(q);
 	pthread_mutex_unlock(&q->lock);
-	return has_work;
+	return !sleeps;
+}
+
+/* These two are called with the lock. */
+static void start(struct queue *q)
+{
+	if (!*q->caller.recorded)
+		ring_clear_record(&q->ring, q->caller.record);
+	*q->caller.recorded = true;
+	ring_start(&q->ring, q->caller.record);
+	interrupt_guest(q); /* a predecessor may have completed a request and not signalled it */
+	q->started = true;
+}
+
+static enum csv_err stop(struct queue *q)
+{
+	CSV_ASSERT(!q->in_engine);
+	for (struct request *req; (req = first(&q->ready) ?: first(&q->held));)
+		put(q, req);
+	ring_stop(&q->ring);
+	*q->caller.recorded = false;
+	if (q->ring.broken)
+		csv_warn("a disk of %s has stopped until the guest resets it: %s", q->caller.handle->vm,
+			 q->ring.broken);
+	q->started = q->interrupted = q->sleeps = false;
+	return q->ring.broken ? CSV_PROTO : q->stopped ? CSV_OK : q->stuck ?: CSV_INTR;
 }
 
 enum csv_err queue_run(struct queue *q)
@@ -363,29 +402,27 @@ enum csv_err queue_run(struct queue *q)
 	enum csv_err err;
 
 	pthread_mutex_lock(&q->lock);
-	if (!*q->caller.recorded)
-		ring_clear_record(&q->ring, q->caller.record);
-	*q->caller.recorded = true;
-	ring_start(&q->ring, q->caller.record);
-	interrupt_guest(q); /* a predecessor may have completed a request and not signalled it */
-	read_events(q);
-	unlock(q);
-	err = csv_loop_run(&source);
-
-	pthread_mutex_lock(&q->lock);
-	CSV_ASSERT(!q->in_engine);
-	for (struct request *req; (req = first(&q->ready) ?: first(&q->held));)
-		put(q, req);
-	ring_stop(&q->ring);
-	*q->caller.recorded = false;
-	if (q->ring.broken)
-		csv_warn("a disk of %s has stopped until the guest resets it: %s", q->caller.handle->vm,
-			 q->ring.broken);
-	if (!err)
-		err = q->ring.broken ? CSV_PROTO : q->stopped ? CSV_OK : q->stuck ?: CSV_INTR;
-	q->interrupted = q->sleeps = false;
+	if (!q->started)
+		start(q);
+	for (;;) {
+		read_events(q);
+		q->idle = false;
+		if (is_ending(q) || prepare_to_sleep(q))
+			break;
+		pthread_mutex_unlock(&q->lock);
+		/* If the host cannot start threads at the moment, the guest's requests wait. */
+		if (csv_loop_run(&source))
+			usleep(RETRY_US);
+		pthread_mutex_lock(&q->lock);
+	}
+	err = is_ending(q) ? stop(q) : CSV_AGAIN;
 	pthread_mutex_unlock(&q->lock);
 	return err;
+}
+
+int queue_fd(const struct queue *q)
+{
+	return q->epoll;
 }
 
 void queue_interrupt(struct queue *q)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* A guest's virtio-blk queue as a front end of fs/image (docs/internals/DIRECT.md).  Each has a loop of its own. */
+/* A guest's virtio-blk queue as a front end of fs/image (docs/internals/DIRECT.md).  A busy one has its own loop. */
 #ifndef CSV_DIRECT_QUEUE_H
 #define CSV_DIRECT_QUEUE_H
 
@@ -22,9 +22,10 @@ enum csv_err queue_open(struct csv_mount *m, const struct csv_ioctl_queue *ask, 
 			struct queue **q);
 /*
  * Serves until the caller's `stop` (OK), a broken ring (PROTO), CSV_QUEUE_NO_WAIT (NOSPC, ROFS), or queue_interrupt() (INTR).
- * After the last it can run again.
+ * After the last it can run again.  AGAIN: it is idle, and has to run again when queue_fd() is readable.
  */
 enum csv_err queue_run(struct queue *q);
+int queue_fd(const struct queue *q);
 /* Any thread.  It ends the present run, or else the next one. */
 void queue_interrupt(struct queue *q);
 void queue_close(struct queue *q);

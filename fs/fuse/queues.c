@@ -6,8 +6,10 @@
 #include "fs/fuse/queues.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <stdlib.h>
 
+#include "fs/direct/parking.h"
 #include "fs/direct/queue.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/rx.h"
@@ -26,6 +28,7 @@ struct served {
 	fuse_req_t req;
 	struct fuse_slot *slot;
 	struct queue *queue;
+	struct parked parked;
 	int result;   /* of the ioctl */
 	bool ends;    /* its caller has a signal, or the mount has gone */
 	bool resting; /* for a reload; it does not count in m->ops */
@@ -77,9 +80,14 @@ static void *run(void *arg)
 	struct served *s = arg;
 	enum csv_err err;
 
-	do
-		err = queue_run(s->queue);
-	while (runs_again(s, err));
+	do {
+		while ((err = queue_run(s->queue)) == CSV_AGAIN) {
+			s->parked = (struct parked){ queue_fd(s->queue), run, s };
+			if (parking_add(&s->parked))
+				return NULL;
+			poll(&(struct pollfd){ .fd = s->parked.fd, .events = POLLIN }, 1, -1);
+		}
+	} while (runs_again(s, err));
 	answer(s, err);
 	return NULL;
 }

@@ -143,7 +143,14 @@ def test_a_stop_flushes(volume, mnt):
         assert os.pread(file.fileno(), PAGE, MIB) == b"y" * PAGE
 
 
-def test_growth_is_announced(mnt):
+@pytest.mark.parametrize("has_inotify", (True, False))
+def test_growth_is_announced(mnt, tmp_path, monkeypatch, has_inotify):
+    if not has_inotify:
+        (tmp_path / "csv-vm-launch").write_text(
+            "#!/bin/sh\nexec strace -qq -o /dev/null -e trace=inotify_init1 -e inject=inotify_init1:error=EMFILE"
+            f' {frontend.BIN}/csv-vm-launch "$@"\n')
+        (tmp_path / "csv-vm-launch").chmod(0o755)
+        monkeypatch.setattr(frontend, "BIN", tmp_path)
     with Frontend(make_disks(mnt)[1]) as guest:
         ours, theirs = socket.socketpair()
         with ours, theirs:
@@ -154,18 +161,38 @@ def test_growth_is_announced(mnt):
         assert guest.capacity() == 2 * DISK and guest.write(DISK, bytes(PAGE)) == OK
 
 
-def test_an_idle_queue_does_not_run(volume, mnt):
-    def switches():
-        threads = set(os.listdir(f"/proc/{volume.proc.pid}/task")) - before
-        return [read(volume.proc.pid, f"task/{thread}/schedstat") for thread in sorted(threads)]
+def test_idle_queues_share_one_thread_that_does_not_run(kept):
+    """They wake for a request, a stop, a crash and a reload."""
+    def threads():
+        """Without the kernel's workers for io_uring."""
+        pid = kept.server()
+        return {thread: read(pid, f"task/{thread}/schedstat") for thread in os.listdir(f"/proc/{pid}/task")
+                if not read(pid, f"task/{thread}/comm").startswith("iou-")}
 
-    path = make_disks(mnt)[0]
-    before = set(os.listdir(f"/proc/{volume.proc.pid}/task"))
-    with Frontend(path) as guest:
-        guest.read(0, PAGE)
+    def wait_until_idle():
+        wait_until("the queues' threads to end", lambda: len(threads()) <= len(before) + 1)
+
+    paths = [kept.mnt / f"{number}.img" for number in range(4)]
+    for path in paths:
+        path.write_bytes(bytes(PAGE))
+    before = threads()
+    with contextlib.ExitStack() as stack:
+        guests = [stack.enter_context(Frontend(path, F_FLUSH | number % 2 * F_EVENT_INDEX))
+                  for number, path in enumerate(paths)]
+        assert all(guest.read(0, PAGE) == bytes(PAGE) for guest in guests)
+        wait_until_idle()
         seen = []
-        wait_until("a quiet half second", lambda: seen.append(switches()) or seen[-2:] == [seen[-1]] * 2, every=0.5)
-        assert seen[-1] and guest.read(0, PAGE) == bytes(PAGE)
+        wait_until("a quiet half second", lambda: seen.append([ran for thread, ran in threads().items()
+                                                               if thread not in before])
+                   or seen[-2:] == [seen[-1]] * 2, every=0.5)
+        assert len(seen[-1]) == 1
+        for turn, disturb in enumerate((lambda: None, kept.crash, lambda: reload(kept.mnt)), 1):
+            disturb()
+            for guest in guests:
+                assert guest.write(0, bytes([turn]) * PAGE) == OK and guest.read(0, PAGE) == bytes([turn]) * PAGE
+            wait_until_idle()
+        assert [guest.stop() for guest in guests] == [7] * len(guests)
+    kept.umount()
 
 
 BAD_RINGS = {

@@ -27,6 +27,7 @@ from .vhost import LIBC, Backend, Disk
 SYS_PIDFD_GETFD = 438
 IN_MODIFY = 0x02  # inotify(7)
 SETTLE_S = 0.0005  # QEMU starts a queue with a series of messages, each of which would stop it again
+POLL_S = 1.0  # for the size, if the host has no inotify instance left
 START_S = 600.0  # for libvirt, from its hook until QEMU connects
 
 
@@ -103,17 +104,19 @@ def is_incoming(qemu: int) -> bool:
 def serve(peer: socket.socket, qemu: int, image: int, disk: Disk, record: int | None) -> bool:
     """Returns when QEMU has ended, and says whether all writes are flushed. A resize shows as a change of the file."""
     changes = LIBC.inotify_init1(os.O_CLOEXEC)
-    if LIBC.inotify_add_watch(changes, f"/proc/self/fd/{image}".encode(), IN_MODIFY) < 0:
-        raise OSError(ctypes.get_errno(), "cannot watch the size of the file; raise fs.inotify.max_user_instances")
+    polls = LIBC.inotify_add_watch(changes, f"/proc/self/fd/{image}".encode(), IN_MODIFY) < 0
     backend = Backend(peer, qemu, image, disk, is_incoming(qemu), Trouble(record, disk.domain))
     while True:
         if not select.select([peer], [], [], SETTLE_S)[0]:
             backend.start_queues()
             backend.note_size()
-        ready = select.select([peer, changes], [], [])[0]
+        ready = select.select([peer] if polls else [peer, changes], [], [], POLL_S if polls else None)[0]
         if changes in ready:
             os.read(changes, 4096)
             backend.follow_size()
+        elif not ready:
+            with contextlib.suppress(OSError):  # The queues report a mount that has failed.
+                backend.follow_size()
         if peer in ready and not backend.receive():
             return backend.flushed
 
