@@ -320,7 +320,7 @@ split: setup-cluster
 # I/O and metadata operations, beside the last release and the limits outside csvfs. ARGS go to tests/bench/run.
 bench: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/bare-fuse $(BUILD)/bin/virtio-load \
-		$(BUILD)/bin/bare-ring build/lib/mutex-profile.so
+		$(BUILD)/bin/bare-ring build/lib/mutex-profile.so $(TARGET_LIBS)
 	@tests/compat/build-release 0.3.0 -j$(JOBS)
 	@set -f; tests/bench/run $(ARGS)
 

@@ -127,13 +127,13 @@ def bare_threads(depth: int) -> list[int]:
 
 
 @contextlib.contextmanager
-def local_csvfs(name: str, folder: Path, size: int) -> Iterator[Candidate]:
+def local_csvfs(name: str, folder: Path, size: int, *options: str) -> Iterator[Candidate]:
     def extents(image: Path) -> int:
         return int(json.loads(run(BUILDS[name] / "csvadm", "--json", "vhd", "info", image))["extents"])
 
     make_lun(folder / "lun", size)
     format_volume(folder, BUILDS[name])
-    with mounted(folder, BUILDS[name], "nodiscard") as pid:  # a discard would punch a hole into the LUN
+    with mounted(folder, BUILDS[name], "nodiscard", *options) as pid:  # a discard would punch a hole into the LUN
         yield Candidate(name, folder / "mnt", [pid], pid, extents)
 
 

@@ -29,17 +29,18 @@ from .rows import FLUSHING, UNFLUSHED, Row, Stage, sync
 from .runner import Case, Sample
 
 MEMORY, RING_AT, DATA_AT = 64 * MIB, MIB, 4 * MIB  # as in tests/bench/virtio/layout.h
-SLOT, PORTS = 4, 0xc000
-FEATURES, RING_PAGE, STATUS = PORTS + 4, PORTS + 8, PORTS + 18  # the legacy registers of virtio over PCI
-FLUSH, EVENT_INDEX = 1 << 9, 1 << 29
-DRIVER_FOUND, DRIVER_READY = 3, 7
+SLOT, REGISTERS = 4, 0xe0000000
+# Offsets in struct virtio_pci_common_cfg, with which QEMU begins the device's memory.
+FEATURES_SELECT, FEATURES, STATUS, QUEUE_ENABLE, QUEUE_RINGS = 8, 12, 20, 28, 32
+FLUSH, EVENT_INDEX, VERSION_1 = 1 << 9, 1 << 29, 1 << 32
+DRIVER_FOUND, FEATURES_CHOSEN, DRIVER_READY = 3, 11, 15
 SYS_PIDFD_GETFD, HALT = 438, b"\xf4"
 PTRACE_SEIZE, PTRACE_INTERRUPT = 0x4206, 0x4207
 LIBC = ctypes.CDLL(None)
 TUNED, DEFAULTS, POLLING, DIRECT = "I/O thread", "QEMU's defaults", "I/O thread that polls longer", "direct"
-RING = "bare ring"
+RING, DAEMON = "bare ring", "qemu-storage-daemon"
 POLL_NS = 100_000  # as in lib/base/loop.c
-DEVICE = f"addr={SLOT},disable-modern=on,queue-size=256,num-queues=1"
+DEVICE = f"addr={SLOT},disable-legacy=on,queue-size=256,num-queues=1"
 
 
 @dataclass
@@ -48,6 +49,7 @@ class Load:
     size: int
     depth: int
     unflushed: int = 0  # a flush follows so many bytes; 0: none does
+    at_least: int = 0   # requests, however long they take
 
 
 def eventfds(pid: int) -> set[int]:
@@ -66,23 +68,28 @@ def borrow(pid: int, descriptor: int) -> int:
 def start_device(pid: int, control: socket.socket, variant: str) -> list[int]:
     """Does what a BIOS and a driver would. Returns the eventfds for notifications and for interrupts."""
     with control.makefile("rw") as stream:
-        def out(width: str, port: int, value: int) -> None:
-            print(f"out{width} {port} {value}", file=stream, flush=True)
+        def send(command: str, address: int, value: int) -> None:
+            print(command, address, value, file=stream, flush=True)
             if stream.readline().strip() != "OK":
                 raise HarnessError("QEMU has not started")
 
-        for register, value in ((0x10, PORTS | 1), (0x04, 5)):  # the I/O ports; decode them, and allow DMA
-            out("l", 0xcf8, 1 << 31 | SLOT << 11 | register)
-            out("l", 0xcfc, value)
-        out("b", STATUS, DRIVER_FOUND)
-        out("l", FEATURES, FLUSH | EVENT_INDEX)
-        out("l", RING_PAGE, RING_AT // BLOCK)
+        for register, value in ((0x20, REGISTERS), (0x04, 6)):  # the device's memory; decode it, and allow DMA
+            send("outl", 0xcf8, 1 << 31 | SLOT << 11 | register)
+            send("outl", 0xcfc, value)
+        send("writeb", REGISTERS + STATUS, DRIVER_FOUND)
+        for half, features in enumerate((FLUSH | EVENT_INDEX, VERSION_1 >> 32)):
+            send("writel", REGISTERS + FEATURES_SELECT, half)
+            send("writel", REGISTERS + FEATURES, features)
+        send("writeb", REGISTERS + STATUS, FEATURES_CHOSEN)
+        for ring in range(3):  # the descriptors, the available and the used ring have a page each
+            send("writel", REGISTERS + QUEUE_RINGS + 8 * ring, RING_AT + ring * BLOCK)
+        send("writew", REGISTERS + QUEUE_ENABLE, 1)
         before = eventfds(pid)
-        out("b", STATUS, DRIVER_READY)
+        send("writeb", REGISTERS + STATUS, DRIVER_READY)
     new = sorted(eventfds(pid) - before)
     if len(new) < 2:
         raise HarnessError("this QEMU does not use eventfds for the device")
-    return [borrow(pid, number) for number in (new[:2] if variant == DIRECT else new[1::-1])]  # in QEMU's order
+    return [borrow(pid, number) for number in (new[:2] if variant in (DIRECT, DAEMON) else new[1::-1])]  # QEMU's order
 
 
 def guest_memory() -> int:
@@ -107,18 +114,23 @@ def stop_main_loop(pid: int) -> None:
     os.waitpid(pid, 0)
 
 
-def disk_arguments(path: Path | str, variant: str) -> list[str]:
+def block_node(path: Path | str, variant: str) -> str:
     """A string is an iSCSI URL."""
     file: dict[str, object] = {"driver": "host_device" if Path(path).is_block_device() else "file",
                                "filename": str(path), "aio": "threads" if variant == DEFAULTS else "native"}
     if isinstance(path, str):
         portal, target, lun = path.removeprefix("iscsi://").split("/")
         file = {"driver": "iscsi", "transport": "tcp", "portal": portal, "target": target, "lun": int(lun)}
-    node = {"driver": "raw", "node-name": "disk", "cache": {"direct": True}, "file": file}
-    device = {DEFAULTS: ["-device", f"virtio-blk-pci,drive=disk,{DEVICE}"],
-              DIRECT: ["-device", f"vhost-user-blk-pci,chardev=direct,{DEVICE}"]}
+    return json.dumps({"driver": "raw", "node-name": "disk", "cache": {"direct": True}, "file": file})
+
+
+def disk_arguments(path: Path | str, variant: str) -> list[str]:
+    vhost_user = ["-device", f"vhost-user-blk-pci,chardev=direct,{DEVICE}"]
+    if variant == DAEMON:
+        return vhost_user
+    device = {DEFAULTS: ["-device", f"virtio-blk-pci,drive=disk,{DEVICE}"], DIRECT: vhost_user}
     thread = f"iothread,id=io,poll-max-ns={POLL_NS}" if variant == POLLING else "iothread,id=io"
-    return ["-blockdev", json.dumps(node),
+    return ["-blockdev", block_node(path, variant),
             *device.get(variant, ["-object", thread, "-device", f"virtio-blk-pci,drive=disk,{DEVICE},iothread=io"])]
 
 
@@ -132,19 +144,41 @@ def connect_direct(qemu: int, connection: socket.socket, path: Path | str) -> "s
 
 
 @contextlib.contextmanager
+def storage_daemon(path: Path | str, frontend: socket.socket) -> Iterator[int]:
+    """Exports the image from an I/O thread, and connects `frontend` to it. Yields the daemon's pid."""
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind("")
+        listener.listen()
+        words = [DAEMON, "--blockdev", block_node(path, DAEMON), "--object", "iothread,id=io", "--export",
+                 "vhost-user-blk,id=export,node-name=disk,writable=on,iothread=io,fixed-iothread=on,"
+                 f"addr.type=fd,addr.str={listener.fileno()}"]
+        with subprocess.Popen(words, pass_fds=[listener.fileno()], start_new_session=True) as daemon:
+            try:
+                frontend.connect(listener.getsockname())
+                listener.close()
+                yield daemon.pid
+            finally:
+                daemon.kill()
+
+
+@contextlib.contextmanager
 def machine(path: Path | str, variant: str, enter: Sequence[str] = ()) -> Iterator[tuple[int, list[int]]]:
-    """Yields QEMU's pid, and the descriptors that virtio-load needs."""
+    """Yields the pid of QEMU or of its storage daemon, and the descriptors that virtio-load needs."""
     descriptors = [guest_memory()]
     bios = os.memfd_create("bios")
     os.write(bios, HALT * 65536)
     (ours, theirs), (backend, frontend) = socket.socketpair(), socket.socketpair()
+    if variant == DAEMON:
+        frontend.close()
+        frontend = socket.socket(socket.AF_UNIX)
     words = [*enter, "qemu-system-x86_64", "-nodefaults", "-display", "none", "-machine", "pc,memory-backend=ram",
              "-object", f"memory-backend-file,id=ram,size={MEMORY},share=on,mem-path=/proc/self/fd/{descriptors[0]}",
              "-accel", "tcg", "-bios", f"/proc/self/fd/{bios}", "-chardev", f"socket,id=control,fd={theirs.fileno()}",
              "-object", "qtest,id=qtest,chardev=control,log=none",
              "-chardev", f"socket,id=direct,fd={frontend.fileno()}", *disk_arguments(path, variant)]
     passed = [descriptors[0], bios, theirs.fileno(), frontend.fileno()]
-    with (ours, backend, subprocess.Popen(words, pass_fds=passed, start_new_session=True) as qemu,
+    with (ours, backend, storage_daemon(path, frontend) if variant == DAEMON else contextlib.nullcontext() as daemon,
+          subprocess.Popen(words, pass_fds=passed, start_new_session=True) as qemu,
           connect_direct(qemu.pid, backend, path) if variant == DIRECT else contextlib.nullcontext()):
         theirs.close()
         frontend.close()
@@ -153,7 +187,7 @@ def machine(path: Path | str, variant: str, enter: Sequence[str] = ()) -> Iterat
             descriptors += start_device(qemu.pid, ours, variant)
             if variant != DEFAULTS:
                 stop_main_loop(qemu.pid)
-            yield qemu.pid, descriptors
+            yield daemon or qemu.pid, descriptors
         finally:
             qemu.kill()
             for descriptor in descriptors:
@@ -177,7 +211,8 @@ def drive(pid: int, descriptors: list[int], load: Load, disk_size: int, seconds:
     """The processor time is QEMU's. The driver's does not count, as a guest's would not."""
     before = process_cpu(pid)
     count, taken, p99 = shell.run([BIN / "virtio-load", *descriptors, load.kind, load.size, load.depth, disk_size,
-                                   seconds, SEED, load.unflushed], timeout=3600, pass_fds=descriptors).stdout.split()
+                                   seconds, SEED, load.unflushed, load.at_least],
+                                  timeout=3600, pass_fds=descriptors).stdout.split()
     return Work(int(count), int(count) / float(taken), process_cpu(pid) - before, {"p99_us": float(p99)})
 
 
@@ -195,7 +230,7 @@ def cases(reference: str, load: Load, stage: Stage) -> Iterator[Case]:
 
     # csvfs flushes by itself, to bound its copies of unflushed writes.
     flushing = [FLUSHING] if load.kind == "write" and not load.unflushed else []
-    more = [POLLING, *flushing]
+    more = [POLLING, *flushing, *([DAEMON] if reference == FILE else [])]
     ceilings: dict[str, list[str]] = {TUNED: [], DEFAULTS: [], DIRECT: [f"{reference}, {other}" for other in more]}
     if reference == FILE:
         plain, enter = stage.image(stage.bed[FILE]), stage.cleanup.enter_context

@@ -2,12 +2,13 @@
 /*
  * Plays a guest's virtio-blk driver, for tests/bench/speed/virtio.py, which has set the device up.
  *
- * usage: virtio-load MEMORY_FD KICK_FD CALL_FD read|write BYTES DEPTH DISK_BYTES SECONDS SEED UNFLUSHED
+ * usage: virtio-load MEMORY_FD KICK_FD CALL_FD read|write BYTES DEPTH DISK_BYTES SECONDS SEED UNFLUSHED AT_LEAST
  *
  * It prints the number of reads or writes, the seconds that they took, and the 99th percentile of all requests' latency
  * in microseconds.  Requests of 1 MiB or more go in order, and smaller ones to random places.
  * Each write starts with its sector's number, and each read must find what it expects there: that number, or the
- * pattern of a fresh image.  Unless UNFLUSHED is 0, a flush follows that many written bytes.
+ * pattern of a fresh image.  Unless UNFLUSHED is 0, a flush follows that many written bytes.  It goes on beyond
+ * SECONDS until it has made AT_LEAST reads or writes.
  */
 #include <errno.h>
 #include <liburing.h>
@@ -146,18 +147,19 @@ static unsigned percentile_99(void)
 
 int main(int argc, char **argv)
 {
-	uint64_t count = 0;
+	uint64_t count = 0, at_least;
 	unsigned inflight;
 	uint32_t type;
 	double began, until;
 
-	if (argc != 11)
+	if (argc != 12)
 		fail("see the top of virtio-load.c for the arguments");
 	g.memory = mmap(NULL, MEMORY, PROT_READ | PROT_WRITE, MAP_SHARED, (int)strtol(argv[1], NULL, 10), 0);
 	g.kick = (int)strtol(argv[2], NULL, 10);
 	g.call = (int)strtol(argv[3], NULL, 10);
 	g.writes = strcmp(argv[4], "read") != 0;
 	g.flush_after = strtoull(argv[10], NULL, 10);
+	at_least = strtoull(argv[11], NULL, 10);
 	g.bytes = strtoull(argv[5], NULL, 10);
 	inflight = (unsigned)strtoul(argv[6], NULL, 10);
 	g.places = g.bytes ? strtoull(argv[7], NULL, 10) / g.bytes : 0;
@@ -197,7 +199,7 @@ int main(int argc, char **argv)
 				continue;
 			}
 			count++;
-			if (goes_on)
+			if (goes_on || count < at_least)
 				offer(slot, type);
 			else
 				inflight--;

@@ -111,7 +111,7 @@ class Target(Box, abc.ABC):
         write = HeldWrite(self.dir)
         write.used.touch()
         with open(self.delay_file, "ab") as file:
-            file.truncate(4)
+            file.truncate(8)
         wanted = SLOW_WRITE.exists() and "SLOW_WRITE" not in os.environ
         paths = ":".join(str(path) for path in (SLOW_WRITE, *libraries) if path.exists())
         preload = ["env", f"LD_PRELOAD={paths}", f"SLOW_WRITE={write.held}"] if wanted else []
@@ -145,12 +145,12 @@ class Target(Box, abc.ABC):
         if SLOW_WRITE.name not in Path(f"/proc/{self.pid_of(self.role)}/maps").read_text():
             raise HarnessError(f"the target was started without {SLOW_WRITE}; run make build-common")
 
-    def set_delay(self, seconds: float) -> None:
+    def set_delay(self, seconds: float, only_flushes: bool = False) -> None:
         """Delays each read, write and flush of the backing store, also after a restart of the target."""
         if seconds and self.server():
             self.require_slow_write()
         with open(self.delay_file, "r+b") as file:
-            file.write(struct.pack("I", round(seconds * 1000)))
+            file.write(struct.pack("II", 0 if only_flushes else round(seconds * 1000), round(seconds * 1000)))
 
     @contextlib.contextmanager
     def hold_write(self) -> Iterator[HeldWrite]:

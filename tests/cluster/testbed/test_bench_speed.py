@@ -25,7 +25,7 @@ def test_bare_fuse_moves_the_data(tmp_path, threads):
     assert (tmp_path / "copy").read_bytes() == image.read_bytes() != before
 
 
-@pytest.mark.parametrize("variant", [virtio.TUNED, virtio.DEFAULTS, virtio.RING])
+@pytest.mark.parametrize("variant", [virtio.TUNED, virtio.DEFAULTS, virtio.RING, virtio.DAEMON])
 def test_the_virtio_driver_moves_and_checks_the_data(tmp_path, variant):
     size = 4 * loads.BLOCK
     image = candidates.fill(tmp_path / "image", candidates.MIB)

@@ -5,8 +5,9 @@
  * A write that begins with "SLOW" is held if it can create the file $SLOW_WRITE.used.  It then creates $SLOW_WRITE, and
  * waits until that is no longer empty.  The file is removed when the write has landed.
  *
- * It also makes the whole LUN slow.  $SLOW_WRITE.delay has a 32-bit number of milliseconds, for which each read, write
- * and flush waits.  The file is mapped, so that a LUN without a delay is as fast as ever.
+ * It also makes the whole LUN slow.  $SLOW_WRITE.delay has two 32-bit numbers of milliseconds.  Each read and write
+ * waits for the first, and each flush for the second.  The file is mapped, so that a LUN without a delay is as fast as
+ * ever.
  */
 #include <fcntl.h>
 #include <limits.h>
@@ -21,6 +22,8 @@
 #include <unistd.h>
 
 #define DELAY_STEP_MS 10
+
+enum kind { TRANSFER, FLUSH, KINDS };
 
 static const volatile uint32_t *delay_ms;
 
@@ -37,16 +40,16 @@ __attribute__((constructor)) static void map_delay(void)
 	fd = open(name, O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
 		return;
-	mapped = mmap(NULL, sizeof(*delay_ms), PROT_READ, MAP_SHARED, fd, 0);
+	mapped = mmap(NULL, KINDS * sizeof(*delay_ms), PROT_READ, MAP_SHARED, fd, 0);
 	if (mapped != MAP_FAILED)
 		delay_ms = mapped;
 	close(fd);
 }
 
 /* It waits in steps, so that the end of the delay also ends the waits in progress. */
-static void delay(void)
+static void delay(enum kind kind)
 {
-	for (uint32_t waited = 0; delay_ms && waited < *delay_ms; waited += DELAY_STEP_MS)
+	for (uint32_t waited = 0; delay_ms && waited < delay_ms[kind]; waited += DELAY_STEP_MS)
 		usleep(DELAY_STEP_MS * 1000);
 }
 
@@ -78,7 +81,7 @@ ssize_t pwrite64(int fd, const void *buf, size_t n, off64_t offset)
 {
 	const char *held = hold(buf, n);
 
-	delay();
+	delay(TRANSFER);
 	return report_landed(held, syscall(SYS_pwrite64, fd, buf, n, offset));
 }
 
@@ -86,24 +89,24 @@ ssize_t pwritev64(int fd, const struct iovec *iov, int count, off64_t offset)
 {
 	const char *held = count > 0 ? hold(iov->iov_base, iov->iov_len) : NULL;
 
-	delay();
+	delay(TRANSFER);
 	return report_landed(held, syscall(SYS_pwritev, fd, iov, count, offset, 0L));
 }
 
 ssize_t pread64(int fd, void *buf, size_t n, off64_t offset)
 {
-	delay();
+	delay(TRANSFER);
 	return syscall(SYS_pread64, fd, buf, n, offset);
 }
 
 ssize_t preadv64(int fd, const struct iovec *iov, int count, off64_t offset)
 {
-	delay();
+	delay(TRANSFER);
 	return syscall(SYS_preadv, fd, iov, count, offset, 0L);
 }
 
 int fdatasync(int fd)
 {
-	delay();
+	delay(FLUSH);
 	return (int)syscall(SYS_fdatasync, fd);
 }
