@@ -99,7 +99,7 @@ cluster_tests = $(foreach name,$(1),$(or $(wildcard tests/cluster/*/test_$(name)
 # SLOW=0 leaves these out of check-rest. With them, a busy machine would exceed the limit of .ci/run.
 SLOW_CLUSTER := $(call cluster_tests,vm_walk handoff_stops ha_moves libvirt_faults view_migration \
 	libvirt_saved libvirt_chains libvirt_hotplug libvirt_snapshots recipes vm_copies blocked_target \
-	backup_year restore_elsewhere)
+	backup_year restore_elsewhere kvm)
 left_out      = $(if $(filter 0,$(SLOW)),$(addprefix --ignore=,$(1)))
 # UNIT=0 is for those who also run check-rest, which repeats the unit tests under ASan. check then runs only those that
 # do less there. It still compiles the others, because a warning would stop the users of make check.
