@@ -31,7 +31,8 @@ HARDEN  := -fstack-protector-strong -fno-strict-overflow
 HARDEN  += $(if $(filter gcc,$(COMPILER)),-fzero-init-padding-bits=all)
 CPPFLAGS_ALL := -D_GNU_SOURCE -D_FILE_OFFSET_BITS=64 -DFUSE_USE_VERSION=314 -I. -Iinclude -isystem /usr/include/fuse3 $(CPPFLAGS)
 CFLAGS_ALL   := $(STD) $(OPT) $(WARN) $(WERROR) $(HARDEN) -pthread -MMD -MP $(CFLAGS)
-LDFLAGS_ALL  := -pthread $(LDFLAGS)
+# Debuggers and debug packages need the id, which not every GCC adds by itself.
+LDFLAGS_ALL  := -pthread -Wl,--build-id $(LDFLAGS)
 
 ifeq ($(VARIANT),bugs)
 $(BUILD)/%.o: CPPFLAGS_ALL += -DCSV_BUGS
