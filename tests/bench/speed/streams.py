@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The rows `stream-*`: what the copies of unflushed writes (J4) cost a guest that never flushes, and its neighbour.
+"""The rows `copies-*`: what the copies of unflushed writes (J4) cost a guest that never flushes, and its neighbour.
 
 Each stream writes at least four times the most that a mount keeps by default.
 """
@@ -7,6 +7,7 @@ import contextlib
 import os
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -15,7 +16,7 @@ from harness.instance import MOUNT_POINT
 
 from .candidates import BUILDS, FILE, MIB, THIS, Candidate, local_csvfs
 from .loads import BLOCK, measure
-from .rows import Row, Stage, sync
+from .rows import FLUSHING, UNFLUSHED, Row, Stage, sync
 from .runner import Case, Sample
 from .virtio import DAEMON, DIRECT, Load, drive, machine
 
@@ -25,9 +26,9 @@ NO_COPIES, NONVOLATILE = "no copies", "write_cache=nonvolatile"
 FLUSH_S, NEIGHBOUR_S = 0.1, 5
 
 
-def stream(stage: Stage, candidate: Candidate, image: Path, variant: str) -> Sample:
+def stream(stage: Stage, candidate: Candidate, image: Path, variant: str, load: Load = STREAM) -> Sample:
     with machine(image, variant) as guest:
-        found = measure(candidate, partial(drive, *guest, STREAM, stage.size, stage.seconds))
+        found = measure(candidate, partial(drive, *guest, load, stage.size, stage.seconds))
     sync(image)
     return found
 
@@ -41,6 +42,8 @@ def local_mounts(stage: Stage) -> list[tuple[Candidate, str]]:
 def alone(stage: Stage) -> Iterator[Case]:
     plain = stage.bed[FILE]
     yield Case(FILE, DAEMON, partial(stream, stage, plain, stage.image(plain), DAEMON))
+    yield Case(FILE, FLUSHING, partial(stream, stage, plain, stage.image(plain), DAEMON,
+                                       replace(STREAM, unflushed=UNFLUSHED)), [f"{FILE}, {DAEMON}"])
     for each, variant in local_mounts(stage):
         yield Case(each.name, variant, partial(stream, stage, each, stage.image(each), DIRECT),
                    [f"{FILE}, {DAEMON}", *([] if variant else [f"{THIS}, {NO_COPIES}"])])
@@ -79,6 +82,7 @@ def slow_flush(stage: Stage) -> Iterator[Case]:
         yield Case(each.name, variant, partial(sample, each, image), [] if variant else [f"{THIS}, {NO_COPIES}"])
 
 
-LOCAL = [Row("stream", "A stream of 1 MiB writes to a direct disk", alone, 0.85),
-         Row("stream-beside", "A neighbour's p99 beside that stream", neighbour, 0.5, ("p99_us",), ("p99_us", "rate"))]
-IN_MEMORY = [Row("stream-flush", "That stream, if a flush takes 100 ms", slow_flush, 0.8, shown=("rate",))]
+LOCAL = [Row("copies-stream", "A stream of 1 MiB writes to a direct disk", alone, 0.85),
+         Row("copies-beside", "A neighbour's p99 beside that stream", neighbour, 0.5, compared=("p99_us",),
+             shown=("p99_us", "rate"))]
+IN_MEMORY = [Row("copies-flush", "That stream, if a flush takes 100 ms", slow_flush, 0.8, shown=("rate",))]
