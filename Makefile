@@ -89,7 +89,7 @@ LIBS_LOCKD := -lcpg -lcfg -lquorum -lcmap -lqb
 
 BINS := $(addprefix $(BUILD)/bin/,$(if $(wildcard fs/main.c),csvfs) $(if $(wildcard lockd/main.c),csvlockd) \
         $(if $(wildcard tools/csvadm/main.c),csvadm) $(if $(wildcard migrate/hook/csv-handoff.c),csv-handoff) \
-        $(if $(wildcard migrate/hook/csv-vm-exec.c),csv-vm-exec) csv-vm-parse csv-dlm-space csv-dlm-fence)
+        $(if $(wildcard migrate/hook/csv-vm-exec.c),csv-vm-exec) csv-vm-parse csv-vm-direct csv-dlm-space csv-dlm-fence)
 
 # libvirt's lock manager plugin, and what it needs of the rest, as position-independent objects of its own.
 PLUGIN     := $(BUILD)/lib/csv.so
@@ -175,6 +175,11 @@ $(BUILD)/bin/csv-vm-exec: $(call obj,migrate/hook/csv-vm-exec.c) $(LIB_A)
 
 $(BUILD)/bin/csv-vm-parse: $(call obj,vm/csv-vm-parse.c) $(VM_A) $(LIB_A)
 	$(call link,$^ $(LIBS_LIB) -ljansson)
+
+# A host runs one for each direct disk, so it loads no library but libc.
+$(call made_of,$(BUILD)/bin/csv-vm-direct,$(call obj,$(call src,vm/direct)) $(LIB_A))
+$(BUILD)/bin/csv-vm-direct:
+	$(call link,$(filter %.o,$^) $(LIB_A))
 
 $(call made_of,$(PLUGIN),$(patsubst %.c,$(BUILD)/obj/pic/%.o,$(PLUGIN_SRC)))
 $(PLUGIN):

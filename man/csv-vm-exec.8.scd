@@ -1,7 +1,7 @@
 ; SPDX-License-Identifier: GPL-2.0-or-later
 # NAME
 
-csv-vm-exec, csv-vm-parse - helpers that start a VM on a csvfs volume
+csv-vm-exec, csv-vm-parse, csv-vm-direct - helpers that start a VM on a csvfs volume
 
 # SYNOPSIS
 
@@ -32,6 +32,9 @@ pass-through disk, and a *chain*. The chain lists the disk's file and then its b
 	For a VHD or VHDX, an object whose *parents* are paths, the nearest one first. Otherwise null.
 
 The other keys and commands serve *csv-vm-launch*(8) and *csv-ha*(8), and may change.
+
+csv-vm-direct runs beside QEMU for each direct disk, and connects it to csvfs. *csv-vm-launch*(8) starts it, and its
+arguments may change.
 
 # SEE ALSO
 

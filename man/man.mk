@@ -5,7 +5,7 @@ MAN_SRC    := $(wildcard man/*.scd)
 MAN_PAGES  := $(MAN_SRC:man/%.scd=$(BUILD)/man/%)
 # NAME:PAGE for the programs that share a page of section 8.
 MAN_LINKS  := mount.fuse.csvfs:mount.csvfs umount.fuse.csvfs:mount.csvfs csv-dlm-space:csv-dlm-fence \
-              csv-vm-parse:csv-vm-exec fence_csvfs:csv-ha csv-ha-domain:csv-ha
+              csv-vm-parse:csv-vm-exec csv-vm-direct:csv-vm-exec fence_csvfs:csv-ha csv-ha-domain:csv-ha
 HAVE_SCDOC := $(shell command -v scdoc)
 MANDIR      = $(DESTDIR)$(PREFIX)/share/man
 COMPLETION  = $(DESTDIR)$(PREFIX)/share/bash-completion/completions/csvadm

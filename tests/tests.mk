@@ -353,6 +353,11 @@ bench-views: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/bench/views
 
+.PHONY: bench-idle
+bench-idle: setup-bench
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@tests/bench/idle-disks $(ARGS)
+
 # The pauses and the throughput of redirected I/O.
 bench-redirect: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
@@ -423,6 +428,7 @@ help::
 	@echo "make bench-backup backups and restores beside qemu-img, and the guest's freeze"
 	@echo "make bench-clones clones, checkpoints and backups, beside XFS and a qcow2 overlay"
 	@echo "make bench-views  VHD and VHDX through their raw view, beside a raw image and QEMU's own drivers"
+	@echo "make bench-idle   the threads and memory of 100 idle direct disks"
 	@echo "make bench-redirect the pauses when a storage cable is pulled and plugged in, and throughput through a relay"
 	@echo "make bench-failover how long Pacemaker takes to restart the VM of a dead node"
 	@echo "make bench-pauses how long writers pause in each kind of outage, with default timeouts"

@@ -62,15 +62,42 @@ enum csv_err borrow_memory(int process, const struct csv_ioctl_queue *ask, struc
 	return ask->log.size ? borrow_region(process, &ask->log, g, guest_add_log) : CSV_OK;
 }
 
-enum csv_err borrow_eventfd(int process, int number, int *fd)
+enum csv_err borrow_rings(int process, const struct csv_ioctl_queue *ask,
+			  struct csv_queue_ring rings[static CSV_QUEUE_SET_MAX], unsigned *count)
+{
+	const struct csv_queue_region table = { .size = ask->size * sizeof(*rings), .fd = ask->kick };
+
+	*count = ask->flags & CSV_QUEUE_SET ? ask->size : 1;
+	if (!*count || *count > CSV_QUEUE_SET_MAX)
+		return CSV_INVAL;
+	if (ask->flags & CSV_QUEUE_SET)
+		return read_table(process, &table, rings, table.size);
+	rings[0] = (struct csv_queue_ring){ ask->descriptors, ask->available, ask->used, ask->kick,
+					    ask->call,	      ask->abandoned, ask->size };
+	return CSV_OK;
+}
+
+static enum csv_err borrow_kind(int process, int number, const char *wanted, int *fd)
 {
 	char path[32], kind[32] = "";
 
 	TRY(borrow(process, number, fd));
 	snprintf(path, sizeof(path), "/proc/self/fd/%d", *fd);
-	if (readlink(path, kind, sizeof(kind) - 1) > 0 && strcmp(kind, "anon_inode:[eventfd]") == 0)
+	if (readlink(path, kind, sizeof(kind) - 1) > 0 && strcmp(kind, wanted) == 0)
 		return CSV_OK;
 	close(*fd);
 	*fd = -1;
 	return CSV_INVAL;
+}
+
+enum csv_err borrow_eventfd(int process, int number, int *fd)
+{
+	return borrow_kind(process, number, "anon_inode:[eventfd]", fd);
+}
+
+enum csv_err borrow_stop(int process, int number, int *fd)
+{
+	enum csv_err err = borrow_kind(process, number, "anon_inode:[eventpoll]", fd);
+
+	return err == CSV_INVAL ? borrow_eventfd(process, number, fd) : err;
 }

@@ -29,7 +29,7 @@ enum csv_err guest_add(struct guest *g, const struct csv_queue_region *region, i
 		return CSV_NOMEM;
 	g->region = grown;
 	TRY(map(&g->region[g->count], region, fd));
-	g->count++;
+	g->has_huge_pages |= mapping_has_huge_pages(g->region[g->count++].mapping);
 	return CSV_OK;
 }
 
@@ -49,6 +49,14 @@ void guest_free(struct guest *g)
 		mapping_put(g->log.mapping);
 	free(g->region);
 	*g = (struct guest){ 0 };
+}
+
+bool guest_is_spoiled(const struct guest *g)
+{
+	for (const struct guest_region *r = g->region; r < g->region + g->count; r++)
+		if (mapping_is_spoiled(r->mapping))
+			return true;
+	return g->log.at && mapping_is_spoiled(g->log.mapping);
 }
 
 void *guest_find(const struct guest *g, uint64_t address, uint64_t *len)

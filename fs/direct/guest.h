@@ -20,6 +20,7 @@ struct guest_region {
 struct guest {
 	struct guest_region *region, log;
 	unsigned count;
+	bool has_huge_pages;
 };
 
 /* `fd` is ours, and may be closed afterwards.  INVAL: a process could shrink the file, or it is too small. */
@@ -27,6 +28,8 @@ enum csv_err guest_add(struct guest *g, const struct csv_queue_region *region, i
 /* The same, after all regions.  The log has to cover them. */
 enum csv_err guest_add_log(struct guest *g, const struct csv_queue_region *log, int fd);
 void guest_free(struct guest *g);
+/* Whether csvfs may have read or written other memory than the guest's (mapping_is_spoiled()). */
+bool guest_is_spoiled(const struct guest *g);
 
 /* NULL: the guest has no memory there.  *len is reduced to what lies in one region. */
 void *guest_find(const struct guest *g, uint64_t address, uint64_t *len);

@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 #include "fs/direct/mapping.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <linux/kcmp.h>
 #include <linux/magic.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/param.h>
@@ -23,8 +25,9 @@
 struct mapping {
 	struct csv_list link;
 	int fd;
-	size_t size;
+	size_t size, page_size;
 	unsigned char *at;
+	_Atomic bool spoiled;
 	unsigned users;
 	uint64_t idle_ms; /* since when it has no user */
 };
@@ -32,20 +35,73 @@ struct mapping {
 static struct {
 	pthread_mutex_t lock; /* covers the rest, and `users` and `idle_ms` of each */
 	struct csv_list list;
-	bool has_cleaner;
+	bool has_cleaner, catches_faults;
+	struct sigaction other_faults;
 } all = { .lock = PTHREAD_MUTEX_INITIALIZER, .list = CSV_LIST_INIT(all.list) };
 
-/* Touching a page beyond the end of a file, or a huge page that the host cannot supply, would end csvfs by SIGBUS. */
 uint64_t mapping_safe_size(int fd)
 {
 	int seals = fcntl(fd, F_GET_SEALS);
 	struct statfs fs;
 	struct stat st;
 
-	if (seals < 0 || !(seals & F_SEAL_SHRINK) || fstatfs(fd, &fs) || fs.f_type != TMPFS_MAGIC || fstat(fd, &st))
+	if (seals < 0 || !(seals & F_SEAL_SHRINK) || fstatfs(fd, &fs) || fstat(fd, &st))
 		return 0;
-	return (uint64_t)st.st_size;
+	return fs.f_type == TMPFS_MAGIC || fs.f_type == HUGETLBFS_MAGIC ? (uint64_t)st.st_size : 0;
 }
+
+/* ---- pages that the host cannot supply ---- */
+
+static bool spoil(uintptr_t address)
+{
+	bool replaced = false;
+
+	pthread_mutex_lock(&all.lock); /* no thread touches a guest's memory while it has this lock */
+	csv_list_each(struct mapping, m, &all.list, link) {
+		size_t offset = address - (uintptr_t)m->at;
+
+		if (offset >= m->size)
+			continue;
+		m->spoiled = true;
+		replaced = mmap(m->at + offset - offset % m->page_size, m->page_size, PROT_READ | PROT_WRITE,
+				MAP_FIXED | MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0) != MAP_FAILED;
+	}
+	pthread_mutex_unlock(&all.lock);
+	return replaced;
+}
+
+/* A guest can give a huge page back with its balloon, and name it in a request when the host has none left. */
+static void on_bus_error(int signal, siginfo_t *info, void *context)
+{
+	int saved = errno;
+
+	if (info->si_code <= 0 || !spoil((uintptr_t)info->si_addr)) {
+		sigaction(signal, &all.other_faults, NULL);
+		raise(signal);
+	}
+	errno = saved;
+}
+
+static void catch_faults(void)
+{
+	const struct sigaction ours = { .sa_sigaction = on_bus_error, .sa_flags = SA_SIGINFO | SA_ONSTACK };
+
+	if (!all.catches_faults)
+		sigaction(SIGBUS, &ours, &all.other_faults);
+	all.catches_faults = true;
+}
+
+bool mapping_has_huge_pages(const struct mapping *mapping)
+{
+	return mapping->page_size > (size_t)getpagesize();
+}
+
+bool mapping_is_spoiled(const struct mapping *mapping)
+{
+	return mapping->spoiled;
+}
+
+/* ---- mapping and unmapping ---- */
 
 /* Two memory files can have the same inode number.  On a kernel without kcmp(2), each queue has its own mapping. */
 static struct mapping *find(int fd, uint64_t size)
@@ -53,20 +109,22 @@ static struct mapping *find(int fd, uint64_t size)
 	pid_t self = getpid();
 
 	csv_list_each(struct mapping, m, &all.list, link)
-		if (m->size >= size && syscall(SYS_kcmp, self, self, KCMP_FILE, m->fd, fd) == 0)
+		if (m->size >= size && !m->spoiled && syscall(SYS_kcmp, self, self, KCMP_FILE, m->fd, fd) == 0)
 			return m;
 	return NULL;
 }
 
 static struct mapping *add(int fd, size_t size)
 {
-	struct mapping *m = calloc(1, sizeof(*m));
+	struct statfs fs;
+	struct mapping *m = fstatfs(fd, &fs) ? NULL : calloc(1, sizeof(*m));
 
 	if (!m)
 		return NULL;
 	m->size = size;
+	m->page_size = (size_t)fs.f_bsize;
 	m->fd = fcntl(fd, F_DUPFD_CLOEXEC, 0);
-	m->at = m->fd < 0 ? MAP_FAILED : mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+	m->at = m->fd < 0 ? MAP_FAILED : mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_NORESERVE, fd, 0);
 	if (m->at == MAP_FAILED) {
 		if (m->fd >= 0)
 			close(m->fd);
@@ -74,6 +132,7 @@ static struct mapping *add(int fd, size_t size)
 		return NULL;
 	}
 	madvise(m->at, size, MADV_DONTDUMP);
+	catch_faults();
 	teardown_defer();
 	csv_list_push_back(&all.list, &m->link);
 	return m;

@@ -18,4 +18,11 @@ uint64_t mapping_safe_size(int fd);
 enum csv_err mapping_get(int fd, uint64_t size, struct mapping **mapping, unsigned char **at);
 void mapping_put(struct mapping *mapping);
 
+bool mapping_has_huge_pages(const struct mapping *mapping);
+/*
+ * A mapping is spoiled when the host cannot supply one of its pages.  Private zeros then take that page's place, so
+ * nothing that was read or written before this call counts.  mapping_get() never returns a spoiled mapping.
+ */
+bool mapping_is_spoiled(const struct mapping *mapping);
+
 #endif

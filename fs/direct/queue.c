@@ -3,6 +3,9 @@
  * The loop takes requests from the ring and starts them.  Any thread may complete one.  A request is in one of three
  * places: in the engine, `ready` for the loop to start its next piece, or `held` until the timer.
  *
+ * The kernel never gets the address of a huge page, because it would report a missing one as an error of the LUN.  Such
+ * a guest's data passes through a buffer.
+ *
  * The loop ends when a whole period of the timer has passed without a request.  The ring stays started meanwhile.
  */
 #include "fs/direct/queue.h"
@@ -45,6 +48,7 @@ struct request {
 	uint64_t done;		     /* bytes */
 	size_t piece_len;	     /* of the piece in the engine */
 	struct csv_io_timer waiting; /* keeps it pending in the metrics between its tries */
+	struct iovec buffer;	     /* takes the place of `piece`, unless its base is NULL */
 	int npiece;
 	struct iovec piece[PIECE_SEGMENTS];
 	struct ring_chain chain;
@@ -63,7 +67,7 @@ struct queue {
 	struct csv_list spare, ready, held;
 	unsigned taken, in_engine, served;
 	size_t writing;
-	enum csv_err stuck; /* why CSV_QUEUE_NO_WAIT ends the run */
+	enum csv_err stuck; /* why CSV_QUEUE_NO_WAIT or spoiled memory ends the run */
 	bool active;	    /* it has taken a request since the timer last expired */
 	bool started, idle, sleeps, timed, stopped, interrupted, warned;
 	struct ring ring;
@@ -82,7 +86,9 @@ static void move(struct request *req, struct csv_list *to)
 
 static size_t writing_of(const struct request *req)
 {
-	return req->block.op == BLOCK_WRITE ? MIN(req->block.len, PIECE_MAX) : 0;
+	bool is_copied = req->block.op == BLOCK_WRITE || (req->block.op == BLOCK_READ && req->q->guest.has_huge_pages);
+
+	return is_copied ? MIN(req->block.len, PIECE_MAX) : 0;
 }
 
 /* ---- the state ---- */
@@ -160,10 +166,18 @@ static void interrupt_guest(void *arg)
 	interrupt_send(q->call);
 }
 
+/* A failed flush is answered in any case, because a second try would hide that writes are lost (J4). */
 static void answer(struct queue *q, struct request *req)
 {
-	if (ring_complete(&q->ring, req->head, block_answer(&req->block, &req->chain, &q->guest)) &&
-	    !csv_loop_defer_notify(q))
+	uint32_t written = block_answer(&req->block, &req->chain, &q->guest);
+	bool tells_loss = req->block.op == BLOCK_FLUSH && req->block.status != VIRTIO_BLK_S_OK;
+
+	if (guest_is_spoiled(&q->guest) && !tells_loss) {
+		q->stuck = CSV_STALE;
+		move(req, &q->held);
+		return;
+	}
+	if (ring_complete(&q->ring, req->head, written) && !csv_loop_defer_notify(q))
 		interrupt_guest(q);
 	put(q, req);
 }
@@ -210,9 +224,13 @@ static void end_piece(struct request *req)
 	struct queue *q = req->q;
 	bool waits = req->err && must_wait(req);
 
+	free(req->buffer.iov_base);
 	pthread_mutex_lock(&q->lock);
 	q->in_engine--;
-	if (waits) {
+	if (req->err && req->block.op != BLOCK_FLUSH && guest_is_spoiled(&q->guest)) {
+		q->stuck = CSV_STALE;
+		move(req, &q->held);
+	} else if (waits) {
 		hold(q, req);
 	} else if (!req->err && req->done < req->block.len) {
 		move(req, &q->ready);
@@ -230,6 +248,8 @@ static void complete(struct csv_freq *r, enum csv_err err)
 	req->err = err;
 	if (err)
 		return;
+	if (req->block.op == BLOCK_READ && req->buffer.iov_base)
+		csv_iov_scatter(req->piece, req->npiece, 0, req->buffer.iov_base, r->u.io.result);
 	/* A disk is made of whole sectors, but its file may end inside the last one. */
 	if (req->block.op == BLOCK_READ && r->u.io.result < req->piece_len)
 		csv_iov_zero(req->piece, req->npiece, r->u.io.result, req->piece_len - r->u.io.result);
@@ -262,21 +282,45 @@ static void prepare_piece(struct request *req)
 					    req->piece, PIECE_SEGMENTS, &req->piece_len);
 }
 
+static enum csv_err prepare_buffer(struct request *req)
+{
+	enum block_op op = req->block.op;
+
+	req->buffer = (struct iovec){ NULL, req->piece_len };
+	if (req->q->guest.has_huge_pages && (op == BLOCK_READ || op == BLOCK_WRITE)) {
+		req->buffer.iov_base = aligned_alloc(CSV_BLOCK_SIZE, roundup(req->piece_len, CSV_BLOCK_SIZE));
+		if (!req->buffer.iov_base)
+			return CSV_NOMEM;
+		if (op == BLOCK_WRITE)
+			csv_iov_gather(req->piece, req->npiece, 0, req->buffer.iov_base, req->piece_len);
+	}
+	return op != BLOCK_FLUSH && guest_is_spoiled(&req->q->guest) ? CSV_STALE : CSV_OK;
+}
+
 static void start_piece(struct request *req)
 {
 	const struct block_request *b = &req->block;
 	const struct queue *q = req->q;
 	struct csv_handle *h = q->caller.handle;
 	struct csv_freq *r = &req->r;
+	const struct iovec *data;
+	int count;
 
 	prepare_piece(req);
+	req->err = prepare_buffer(req);
+	if (req->err) {
+		end_piece(req);
+		return;
+	}
+	data = req->buffer.iov_base ? &req->buffer : req->piece;
+	count = req->buffer.iov_base ? 1 : req->npiece;
 	freq_init(r, q->m, &front);
 	r->number = q->caller.number;
 	r->pid = q->caller.thread;
 	if (b->op == BLOCK_READ)
-		image_read(r, h, req->piece, req->npiece, b->off + req->done, 0);
+		image_read(r, h, data, count, b->off + req->done, 0);
 	else if (b->op == BLOCK_WRITE)
-		image_write(r, h, req->piece, req->npiece, b->off + req->done,
+		image_write(r, h, data, count, b->off + req->done,
 			    IMAGE_IO_UNSTABLE | (q->disk.flags & CSV_QUEUE_WRITE_THROUGH ? IMAGE_IO_SYNC : 0));
 	else if (b->op == BLOCK_FLUSH)
 		image_flush(r, h, true);
@@ -382,11 +426,22 @@ static enum csv_err stop(struct queue *q)
 		put(q, req);
 	ring_stop(&q->ring);
 	*q->caller.recorded = false;
+	if (guest_is_spoiled(&q->guest)) {
+		q->ring.broken = NULL; /* the guest has not written what csvfs has read */
+		q->stuck = CSV_STALE;
+	}
 	if (q->ring.broken)
 		csv_warn("a disk of %s has stopped until the guest resets it: %s", q->caller.handle->vm,
 			 q->ring.broken);
 	q->started = q->interrupted = q->sleeps = false;
 	return q->ring.broken ? CSV_PROTO : q->stopped ? CSV_OK : q->stuck ?: CSV_INTR;
+}
+
+static void free_spares(struct queue *q)
+{
+	csv_list_each_safe(struct request, req, &q->spare, link)
+		free(req);
+	csv_list_init(&q->spare);
 }
 
 enum csv_err queue_run(struct queue *q)
@@ -416,6 +471,7 @@ enum csv_err queue_run(struct queue *q)
 		pthread_mutex_lock(&q->lock);
 	}
 	err = is_ending(q) ? stop(q) : CSV_AGAIN;
+	free_spares(q);
 	pthread_mutex_unlock(&q->lock);
 	return err;
 }
@@ -434,16 +490,16 @@ void queue_interrupt(struct queue *q)
 
 /* ---- opening ---- */
 
-static enum csv_err connect_queue(struct queue *q, int process)
+static enum csv_err connect_queue(struct queue *q, int process, const struct csv_queue_ring *ring)
 {
 	int call;
 
 	TRY(borrow_memory(process, &q->disk, &q->guest));
-	TRY(ring_init(&q->ring, &q->guest, &q->disk));
-	TRY(borrow_eventfd(process, q->disk.call, &call));
+	TRY(ring_init(&q->ring, &q->guest, ring, q->disk.flags & CSV_QUEUE_EVENT_INDEX));
+	TRY(borrow_eventfd(process, ring->call, &call));
 	TRY(interrupt_open(call, &q->call));
-	TRY(borrow_eventfd(process, q->disk.kick, &q->event[KICK]));
-	TRY(borrow_eventfd(process, q->disk.stop, &q->event[STOP]));
+	TRY(borrow_eventfd(process, ring->kick, &q->event[KICK]));
+	TRY(borrow_stop(process, q->disk.stop, &q->event[STOP]));
 	q->event[WAKE] = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	q->event[TIMER] = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC);
 	q->epoll = epoll_create1(EPOLL_CLOEXEC);
@@ -454,12 +510,11 @@ static enum csv_err connect_queue(struct queue *q, int process)
 	return CSV_OK;
 }
 
-enum csv_err queue_open(struct csv_mount *m, const struct csv_ioctl_queue *ask, const struct queue_caller *caller,
-			struct queue **out)
+enum csv_err queue_open(struct csv_mount *m, int process, const struct csv_ioctl_queue *ask,
+			const struct csv_queue_ring *ring, const struct queue_caller *caller, struct queue **out)
 {
 	struct queue *q;
 	enum csv_err err;
-	int process;
 
 	if (ask->flags & ~CSV_QUEUE_FLAGS || ask->capacity > INT64_MAX)
 		return CSV_INVAL;
@@ -475,10 +530,7 @@ enum csv_err queue_open(struct csv_mount *m, const struct csv_ioctl_queue *ask, 
 			     .spare = CSV_LIST_INIT(q->spare),
 			     .ready = CSV_LIST_INIT(q->ready),
 			     .held = CSV_LIST_INIT(q->held) };
-	process = borrow_process(caller->thread);
-	err = process < 0 ? CSV_INVAL : connect_queue(q, process);
-	if (process >= 0)
-		close(process);
+	err = connect_queue(q, process, ring);
 	if (err)
 		queue_close(q);
 	else
@@ -493,8 +545,6 @@ void queue_close(struct queue *q)
 	for (size_t i = 0; i < sizeof(fds) / sizeof(fds[0]); i++)
 		if (fds[i] >= 0)
 			close(fds[i]);
-	csv_list_each_safe(struct request, req, &q->spare, link)
-		free(req);
 	interrupt_close(q->call);
 	guest_free(&q->guest);
 	pthread_mutex_destroy(&q->lock);

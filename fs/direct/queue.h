@@ -11,18 +11,20 @@ struct queue;
 
 struct queue_caller {
 	struct csv_handle *handle; /* it stays open until queue_close() */
-	uint32_t thread;	   /* whose process has the descriptors */
+	uint32_t thread;
 	uint64_t number;	   /* a crash in a guest's request counts against this one (K5) */
 	/* These two outlive a crash.  The flag is false when the request arrives. */
 	struct ring_record *record;
 	_Atomic bool *recorded;
 };
 
-enum csv_err queue_open(struct csv_mount *m, const struct csv_ioctl_queue *ask, const struct queue_caller *caller,
-			struct queue **q);
+/* process: a pidfd of the caller, which has the descriptors. */
+enum csv_err queue_open(struct csv_mount *m, int process, const struct csv_ioctl_queue *ask,
+			const struct csv_queue_ring *ring, const struct queue_caller *caller, struct queue **q);
 /*
- * Serves until the caller's `stop` (OK), a broken ring (PROTO), CSV_QUEUE_NO_WAIT (NOSPC, ROFS), or queue_interrupt() (INTR).
- * After the last it can run again.  AGAIN: it is idle, and has to run again when queue_fd() is readable.
+ * Serves until the caller's `stop` (OK), a broken ring (PROTO), CSV_QUEUE_NO_WAIT (NOSPC, ROFS), spoiled memory (STALE), or
+ * queue_interrupt() (INTR).  After the last it can run again.  AGAIN: it is idle, and has to run again when queue_fd() is
+ * readable.
  */
 enum csv_err queue_run(struct queue *q);
 int queue_fd(const struct queue *q);

@@ -26,7 +26,7 @@ static size_t used_bytes(unsigned size)
 	return sizeof(struct vring_used) + size * sizeof(struct vring_used_elem) + sizeof(uint16_t);
 }
 
-enum csv_err ring_init(struct ring *r, const struct guest *g, const struct csv_ioctl_queue *ask)
+enum csv_err ring_init(struct ring *r, const struct guest *g, const struct csv_queue_ring *ask, bool event_index)
 {
 	size_t size = ask->size;
 
@@ -39,7 +39,7 @@ enum csv_err ring_init(struct ring *r, const struct guest *g, const struct csv_i
 		.used = guest_find_whole(g, ask->used, used_bytes(ask->size), 4),
 		.size = (uint16_t)size,
 		.abandoned = (uint16_t)ask->abandoned,
-		.event_index = ask->flags & CSV_QUEUE_EVENT_INDEX,
+		.event_index = event_index,
 	};
 	return r->descriptors && r->available && r->used ? CSV_OK : CSV_INVAL;
 }

@@ -42,7 +42,7 @@ struct ring_chain {
 };
 
 /* INVAL: it does not lie in the guest's memory, or its size is not allowed.  It changes nothing there. */
-enum csv_err ring_init(struct ring *r, const struct guest *g, const struct csv_ioctl_queue *ask);
+enum csv_err ring_init(struct ring *r, const struct guest *g, const struct csv_queue_ring *ask, bool event_index);
 /* Makes the record of a ring that has no request in flight. */
 void ring_clear_record(const struct ring *r, struct ring_record *record);
 void ring_start(struct ring *r, struct ring_record *record);

@@ -49,6 +49,7 @@ void csv_disk_helpers_each(const char *run_dir, const char *vm,
 		helper.problem = lines[1];
 		helper.passes = strstr(lines[2], "passes");
 		helper.pauses = strstr(lines[2], "pause");
+		helper.frees_zeros = strchr(record.name, '.');
 		helper.pid = (pid_t)strtol(lines[0], &rest, 10);
 		helper.image = (int)strtol(rest, &rest, 10);
 		helper.disk = rest + (*rest == ' ');

@@ -10,6 +10,7 @@ struct csv_disk_helper {
 	const char *problem; /* a sentence on why the disk has stopped or cannot be flushed; empty: all is well */
 	bool passes;	     /* the disk can go on when the problem's cause is removed */
 	bool pauses;	     /* the guest is or will be paused for the problem */
+	bool frees_zeros;    /* it gives back the memory that a migration reads; not in release 0.3.0 */
 	pid_t pid;
 	int process; /* a pidfd; -1: the process has ended */
 	int image;   /* the number of its descriptor of the image */

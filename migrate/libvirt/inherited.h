@@ -25,7 +25,7 @@ pid_t csv_domain_find_tpm(const struct csv_domain *dom, char lock[PATH_MAX]);
 enum csv_err csv_domain_hold_tpm(const struct csv_domain *dom, char lock[PATH_MAX], struct csv_why *why);
 
 /*
- * Opens each direct disk, and lets the process at its socket copy that descriptor (vm/launch/direct.py).  So the disk
+ * Opens each direct disk, and lets the process at its socket copy that descriptor (vm/direct).  So the disk
  * is QEMU's, although QEMU never opens it, and although AppArmor may take the descriptor away from it.
  */
 enum csv_err csv_domain_open_direct(const struct csv_domain *dom, struct csv_why *why);

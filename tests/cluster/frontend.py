@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """Plays QEMU and a guest's virtio-blk driver for a direct disk, whose process it starts as vm-launch does."""
+import contextlib
+import copy
 import fcntl
 import mmap
 import os
@@ -14,7 +16,7 @@ from harness.wait import PATIENCE_S
 
 sys.path.append(str(ROOT / "vm"))
 
-from launch import direct, vhost  # noqa: E402
+from launch import direct  # noqa: E402
 
 MIB, PAGE, SECTOR = 1 << 20, 4096, 512
 MEMORY, MAPPED_AT, SIZE = 64 * MIB, 1 << 40, 256
@@ -27,8 +29,8 @@ SET_FEATURES, SET_MEMORY, SET_LOG, SET_SIZE, SET_RINGS, SET_BASE, GET_BASE, SET_
 SET_CHANNEL, GET_CONFIG, ADD_REGION, REMOVE_REGION = 21, 24, 37, 38
 
 
-def memory_file(size, seals=fcntl.F_SEAL_SHRINK):
-    fd = os.memfd_create("guest", os.MFD_ALLOW_SEALING)
+def memory_file(size, seals=fcntl.F_SEAL_SHRINK, flags=0):
+    fd = os.memfd_create("memory-backend-memfd", os.MFD_ALLOW_SEALING | flags)
     os.ftruncate(fd, size)
     fcntl.fcntl(fd, fcntl.F_ADD_SEALS, seals)
     return open(fd, "r+b", buffering=0)
@@ -36,6 +38,7 @@ def memory_file(size, seals=fcntl.F_SEAL_SHRINK):
 
 class Frontend:
     """One queue. Each request has one descriptor in the ring, which leads to its own indirect table."""
+    index = origin = 0  # of the queue, and the guest's address of self.memory
 
     def __init__(self, path, features=F_FLUSH | F_EVENT_INDEX, seals=fcntl.F_SEAL_SHRINK, **disk):
         self.image, self.features = open(path, "r+b", buffering=0), features
@@ -44,7 +47,7 @@ class Frontend:
         self.kick, self.call = os.eventfd(0, os.EFD_NONBLOCK), os.eventfd(0, os.EFD_NONBLOCK)
         self.offered = self.seen = 0
         self.in_flight = set()
-        self.disk = vhost.Disk("[disk 0]", **disk)
+        self.disk = direct.Disk("[disk 0]", **disk)
         self.connect()
         self.start()
 
@@ -53,7 +56,7 @@ class Frontend:
         self.socket.settimeout(PATIENCE_S)
         held = os.open(f"/proc/self/fd/{self.image.fileno()}", os.O_PATH)
         with theirs:
-            self.process = direct.spawn(BIN / "csv-vm-launch", os.getpid(), theirs, held, self.disk, subprocess.PIPE)
+            self.process = direct.spawn(BIN / "csv-vm-direct", os.getpid(), theirs, held, self.disk, subprocess.PIPE)
         os.close(held)
 
     def disconnect(self):
@@ -85,14 +88,33 @@ class Frontend:
         half = MEMORY // 2
         self.send(SET_MEMORY, struct.pack("<Q8Q", 2, 0, half, MAPPED_AT, 0, half, half, MAPPED_AT + half, half),
                   [self.file.fileno()] * 2)
-        self.send(SET_SIZE, struct.pack("<II", 0, SIZE))
-        self.send(SET_BASE, struct.pack("<II", 0, base))
-        self.send(SET_RINGS, struct.pack("<8xQQQ8x", *(MAPPED_AT + at for at in (DESCRIPTORS, USED, AVAILABLE))))
-        self.send(SET_KICK, bytes(8), [self.kick])
-        self.send(SET_CALL, bytes(8), [self.call])
+        self.start_ring(base)
+
+    def start_ring(self, base=0):
+        rings = (MAPPED_AT + self.origin + at for at in (DESCRIPTORS, USED, AVAILABLE))
+        self.send(SET_SIZE, struct.pack("<II", self.index, SIZE))
+        self.send(SET_BASE, struct.pack("<II", self.index, base))
+        self.send(SET_RINGS, struct.pack("<4Q8x", self.index, *rings))
+        self.send(SET_KICK, struct.pack("<Q", self.index), [self.kick])
+        self.send(SET_CALL, struct.pack("<Q", self.index), [self.call])
 
     def stop(self):
-        return struct.unpack("<II", self.send(GET_BASE, bytes(8)))[1]
+        return struct.unpack("<II", self.send(GET_BASE, struct.pack("<Q", self.index)))[1]
+
+    @contextlib.contextmanager
+    def other_queue(self, index):
+        """It has a region of its own, and its requests count their addresses from there."""
+        other = copy.copy(self)
+        other.index, other.origin, other.offered, other.seen, other.in_flight = index, index * MEMORY, 0, 0, set()
+        other.kick, other.call = os.eventfd(0, os.EFD_NONBLOCK), os.eventfd(0, os.EFD_NONBLOCK)
+        with memory_file(MEMORY) as other.file, mmap.mmap(other.file.fileno(), MEMORY) as other.memory:
+            try:
+                self.add_region(other.origin, MEMORY, other.file)
+                other.start_ring()
+                yield other
+            finally:
+                os.close(other.kick)
+                os.close(other.call)
 
     def add_region(self, address, size, file, offset=0, mapped_at=None):
         self.send(ADD_REGION, struct.pack("<8x4Q", address, size, mapped_at or MAPPED_AT + address, offset),
@@ -134,9 +156,10 @@ class Frontend:
         struct.pack_into("<IIQB", self.memory, header, kind, 0, offset // SECTOR, 0xff)
         direction = WRITABLE if kind in (READ, GET_ID) else 0
         chain = [(header, 16, NEXT), *((*each, NEXT | direction) for each in buffers), (header + 16, 1, WRITABLE)]
-        for number, descriptor in enumerate(chain):
-            struct.pack_into("<QIHH", self.memory, table + 16 * number, *descriptor, number + 1)
-        struct.pack_into("<QIHH", self.memory, DESCRIPTORS + 16 * head, table, 16 * len(chain), INDIRECT, 0)
+        for number, (at, *rest) in enumerate(chain):
+            struct.pack_into("<QIHH", self.memory, table + 16 * number, self.origin + at, *rest, number + 1)
+        struct.pack_into("<QIHH", self.memory, DESCRIPTORS + 16 * head, self.origin + table, 16 * len(chain),
+                         INDIRECT, 0)
         self.in_flight.add(head)
         self.publish(head)
 
@@ -147,8 +170,10 @@ class Frontend:
         """The head and status of the next answer. It looks at the ring again only after an interrupt."""
         self.put(AVAILABLE + 4 + SIZE * 2, self.seen)
         self.barrier()
+        interrupts = select.poll()
+        interrupts.register(self.call, select.POLLIN)
         while not self.has_answer():
-            assert select.select([self.call], [], [], PATIENCE_S)[0], "no interrupt"
+            assert interrupts.poll(PATIENCE_S * 1000), "no interrupt"
             os.eventfd_read(self.call)
         head, = struct.unpack_from("<I", self.memory, USED + 4 + self.seen % SIZE * 8)
         self.seen = (self.seen + 1) % 65536

@@ -50,3 +50,18 @@ def test_reload_up_and_back_with_crashes(start_cluster, tmp_path):
     assert [node.volume()["recovery"] for node in cluster.nodes] == [None, None]
     guest.stop_and_check()
     cluster.check_volume()
+
+
+def test_a_disk_started_by_this_version_runs_on_both(start_cluster, tmp_path):
+    """Release 0.3.0 refuses the one call for all queues, before an upgrade's reload and after a rollback."""
+    cluster = start_cluster(V0_3)
+    n1, = cluster.nodes
+    guest = DirectGuest(cluster, tmp_path)
+    n1.install(NEW)
+    guest.launch(n1)
+    assert n1.named("csv-vm-direct")
+    for version in (NEW, V0_3):
+        n1.install(version)
+        n1.reload()
+        guest.assert_writes_on(n1)
+    guest.stop_and_check()

@@ -44,12 +44,8 @@ static void run(const uint8_t *data, size_t len)
 	static struct ring_record record;
 	static struct ring ring;
 	struct fuzz_in in = { data, len };
-	const struct csv_ioctl_queue disk = { .descriptors = DESCRIPTORS,
-					      .available = AVAILABLE,
-					      .used = USED,
-					      .capacity = CAPACITY,
-					      .flags = fuzz_u8(&in) & CSV_QUEUE_FLAGS,
-					      .size = SIZE };
+	const struct csv_ioctl_queue disk = { .capacity = CAPACITY, .flags = fuzz_u8(&in) & CSV_QUEUE_FLAGS };
+	const struct csv_queue_ring place = { DESCRIPTORS, AVAILABLE, USED, .size = SIZE };
 	struct guest_region regions[] = { { 0, REGION, calloc(1, REGION), NULL },
 					  { REGION, REGION, calloc(1, REGION), NULL } };
 	struct guest g = { .region = regions, .log = { 0, 1, calloc(1, 1), NULL }, .count = 2 };
@@ -58,7 +54,7 @@ static void run(const uint8_t *data, size_t len)
 		fuzz_take(&in, g.region[i].at, REGION);
 	/* The second round is a successor's, and the third follows a stop. */
 	for (unsigned round = 0; round < 3; round++) {
-		CSV_ASSERT(ring_init(&ring, &g, &disk) == CSV_OK);
+		CSV_ASSERT(ring_init(&ring, &g, &place, disk.flags & CSV_QUEUE_EVENT_INDEX) == CSV_OK);
 		if (round != 1)
 			ring_clear_record(&ring, &record);
 		ring_start(&ring, &record);

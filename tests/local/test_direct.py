@@ -33,7 +33,7 @@ class Load:
     DEPTH, ZONE = 16, 256 * 1024
 
     def __init__(self, guest, seed):
-        self.guest, self.rng = guest, random.Random(seed)
+        self.guest, self.rng, self.start = guest, random.Random(seed), guest.index * self.DEPTH * self.ZONE
         self.model, self.expected = bytearray(self.DEPTH * self.ZONE), {}
         for head in range(self.DEPTH):
             self.offer(head)
@@ -46,7 +46,7 @@ class Load:
         if kind == WRITE:
             self.model[offset:offset + size] = data
         self.expected[head] = self.model[offset:offset + size] if kind == READ else data
-        self.guest.offer(head, kind, offset, [] if kind == FLUSH else [(at, size)])
+        self.guest.offer(head, kind, self.start + offset, [] if kind == FLUSH else [(at, size)])
 
     def check(self):
         head, status = self.guest.answer()
@@ -61,7 +61,7 @@ class Load:
         while self.guest.in_flight:
             self.check()
         assert self.guest.stop() == self.guest.offered == self.guest.get(frontend.USED + 2)
-        assert os.pread(self.guest.image.fileno(), len(self.model), 0) == self.model
+        assert os.pread(self.guest.image.fileno(), len(self.model), self.start) == self.model
 
 
 def advance(worker):
@@ -146,10 +146,10 @@ def test_a_stop_flushes(volume, mnt):
 @pytest.mark.parametrize("has_inotify", (True, False))
 def test_growth_is_announced(mnt, tmp_path, monkeypatch, has_inotify):
     if not has_inotify:
-        (tmp_path / "csv-vm-launch").write_text(
+        (tmp_path / "csv-vm-direct").write_text(
             "#!/bin/sh\nexec strace -qq -o /dev/null -e trace=inotify_init1 -e inject=inotify_init1:error=EMFILE"
-            f' {frontend.BIN}/csv-vm-launch "$@"\n')
-        (tmp_path / "csv-vm-launch").chmod(0o755)
+            f' {frontend.BIN}/csv-vm-direct "$@"\n')
+        (tmp_path / "csv-vm-direct").chmod(0o755)
         monkeypatch.setattr(frontend, "BIN", tmp_path)
     with Frontend(make_disks(mnt)[1]) as guest:
         ours, theirs = socket.socketpair()
@@ -221,6 +221,20 @@ def test_a_bad_ring_stops_only_its_disk(volume, mnt):
         guest.put(AVAILABLE + 2, 1000)
         os.eventfd_write(guest.kick, 1)
         assert "broken a queue" in guest.process.stderr.readline()
+
+
+@pytest.mark.parametrize("queues, threads", [(4, 1), (65, 66)])
+def test_the_other_queues_outlast_a_broken_one(mnt, queues, threads):
+    """One call serves up to 64 queues. More get a thread each, as under release 0.3.0."""
+    with Frontend(make_disks(mnt)[0], queues=queues) as first, contextlib.ExitStack() as stack:
+        broken, *others = (stack.enter_context(first.other_queue(index)) for index in range(1, queues))
+        assert all(guest.write(0, b"a" * PAGE) == OK for guest in (first, broken, *others))
+        assert len(os.listdir(f"/proc/{first.process.pid}/task")) == threads
+        struct.pack_into("<QIHH", broken.memory, DESCRIPTORS, *BAD_RINGS["does not end"])
+        broken.publish(0)
+        assert "broken a queue" in first.process.stderr.readline()
+        assert all(guest.read(0, PAGE) == b"a" * PAGE for guest in (first, *others))
+        assert [guest.stop() for guest in (first, broken, others[0])] == [2, 2, 2]
 
 
 # Safety rules: D1
@@ -341,9 +355,12 @@ def test_each_changed_page_is_logged(mnt, features):
 def test_crashes_and_reloads(kept):
     print("seed", SEED)
     with contextlib.ExitStack() as stack:
-        loads = [Load(stack.enter_context(Frontend(path, F_FLUSH | F_EVENT_INDEX * n)), SEED + n)
-                 for n, path in enumerate(make_disks(kept.mnt))]
-        with Worker(loads[0].step) as one, Worker(loads[1].step) as two:
+        guests = [stack.enter_context(Frontend(path, F_FLUSH | F_EVENT_INDEX * n, queues=3))
+                  for n, path in enumerate(make_disks(kept.mnt))]
+        guests.append(stack.enter_context(guests[0].other_queue(2)))
+        stack.enter_context(guests[0].other_queue(1))  # It stays idle.
+        loads = [Load(guest, SEED + n) for n, guest in enumerate(guests)]
+        with Worker(loads[0].step) as one, Worker(loads[1].step) as two, Worker(loads[2].step) as three:
             for turn in range(12):
                 if turn % 4 == 3:
                     reload(kept.mnt)
@@ -356,6 +373,7 @@ def test_crashes_and_reloads(kept):
                     kept.crash(signal.SIGKILL if turn else signal.SIGABRT)
                 advance(one)
                 advance(two)
+                advance(three)
         for load in loads:
             load.finish()
     kept.umount()

@@ -15,8 +15,8 @@ generation  the ID that tells a guest of a revert or a copy
 channels    sockets, taps and the log, which root opens for QEMU
 tls         the key for an incoming migration
 process     starts swtpm and QEMU
-direct      the process that connects a direct disk to csvfs
-vhost       its protocol with QEMU
+direct      starts the process that connects a direct disk to csvfs
+helpers     the records of those processes
 owner       records on a file which VMs use it
 shared      disks that several VMs write
 stale       finds the disks that a snapshot or a mirror has replaced

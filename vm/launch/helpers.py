@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The records of the processes that serve a VM's direct disks (direct.py). lib/vm/helpers.c reads them too.
+"""The records of the processes that serve a VM's direct disks (vm/direct). lib/vm/helpers.c reads them too.
 
 Each process has a file in RUN_DIR/vm/NAME.direct, and holds its flock for as long as it lives. The first line has
 the pid, the number of the process's descriptor of the image, and the disk's name for messages. A second line says why
@@ -20,6 +20,7 @@ END_S = 10.0  # how long the end of a VM waits for a process whose volume does n
 FLUSHED = "flushed"  # The disk was flushed and usable when QEMU ended.
 PAUSE, PAUSED = "pause", "paused"  # The guest is to be paused for the problem, or its rings have stopped since.
 PASSES = "passes"  # The disk can go on when the cause is removed.
+VERSION = ".2"  # It ends a record's name, except in release 0.3.0, whose process gives no memory back.
 
 
 @dataclass
@@ -35,20 +36,9 @@ class Helper:
 def create_record(vm: str, node: Node) -> IO[str]:
     """The process must inherit this file, which is locked and still empty."""
     node.run_file(vm, "direct").mkdir(exist_ok=True)
-    record = (node.run_file(vm, "direct") / os.urandom(8).hex()).open("x+")
+    record = (node.run_file(vm, "direct") / (os.urandom(8).hex() + VERSION)).open("x+")
     fcntl.flock(record, fcntl.LOCK_EX)
     return record
-
-
-def note_problem(record: int, problem: str) -> None:
-    """Replaces the record's second line. An empty text removes it."""
-    first = os.pread(record, 4096, 0).find(b"\n") + 1
-    os.ftruncate(record, first)
-    os.pwrite(record, problem.encode(), first)
-
-
-def note_flushed(record: int) -> None:
-    note_problem(record, f"\n{FLUSHED}")
 
 
 def is_locked(record: Path) -> bool:

@@ -18,6 +18,8 @@ from .headers import (
     IOC_IMAGE,
     IOC_QUEUE,
     QUEUE_BYTES,
+    QUEUE_FLAGS_AT,
+    QUEUE_HUGE,
     SPACE_THIN,
     XATTR_NEEDED_ALL,
     XATTR_NEEDED_FILE,
@@ -91,11 +93,15 @@ def is_thin(entry: Entry, disk_bytes: int) -> bool:
     return entry.status.st_blocks * 512 < disk_bytes and is_reserved(entry) is False
 
 
-def check_direct(file: File) -> None:
-    """A csvfs that knows the ioctl refuses it on a directory with EINVAL."""
+def check_direct(file: File, has_huge_pages: bool = False) -> None:
+    """Release 0.3.0 has direct disks without huge pages, and refuses the ioctl on a directory with EINVAL."""
     assert file.entry.parent
-    if ask_directory(file.entry.parent, IOC_QUEUE, bytearray(QUEUE_BYTES)) == errno.ENOTTY:
-        raise LaunchError(f"{file.path}: the running csvfs is too old for io = direct; run csvadm node reload", FAILED)
+    question = bytearray(QUEUE_BYTES)
+    struct.pack_into("I", question, QUEUE_FLAGS_AT, QUEUE_HUGE)
+    error = ask_directory(file.entry.parent, IOC_QUEUE, question)
+    if error == errno.ENOTTY or error == errno.EINVAL and has_huge_pages:
+        what = "io = direct" if error == errno.ENOTTY else "a direct disk with huge pages"
+        raise LaunchError(f"{file.path}: the running csvfs is too old for {what}; run csvadm node reload", FAILED)
 
 
 def check_leased(file: File) -> None:

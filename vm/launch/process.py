@@ -12,7 +12,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from . import channels, containers, helpers, images, owner, shared, stale, tls, watch
+from . import channels, containers, direct, helpers, images, owner, shared, stale, tls, watch
 from .definition import Definition, Disk
 from .errors import BUSY, FAILED, KEPT, LaunchError
 from .files import Entry, File
@@ -160,8 +160,7 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
 
 def start_direct(definition: Definition, disk: Disk, node: Node, qemu: int,
                  connection: socket.socket) -> subprocess.Popen[str]:
-    from . import direct, vhost  # A migration waits for vm-launch, and most VMs need neither.
-    return direct.start(definition.name, node, qemu, connection, disk.top.file, vhost.Disk(
+    return direct.start(definition.name, node, qemu, connection, disk.top.file, direct.Disk(
         f"[{disk.section}]", direct_queues(definition), disk.top.size, disk.top.discards, disk.serial or "",
         disk.sector_size, disk.physical_sector_size), stdout=subprocess.PIPE)
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import IO
 from xml.etree import ElementTree
 
-from launch import direct, helpers, images, vhost
+from launch import direct, helpers, images
 from launch.errors import LaunchError
 from launch.files import File, on_volume
 from launch.node import Node
@@ -19,12 +19,13 @@ from .domain_disks import behind_view, qemu_user
 
 SOCKETS = Path("/run/csvfs/direct")
 PATH_MAX = 107  # of sockaddr_un
+HUGE_PAGES = ("memoryBacking/hugepages", "devices/memory/source/pagesize")
 
 
 def sector_size(path: Path, node: Node) -> int:
     """libvirt takes no <blockio> for such a disk."""
     container = behind_view(path, node, must_be_sound=False)
-    return container.sector_size if container else vhost.SECTOR
+    return container.sector_size if container else direct.SECTOR
 
 
 def is_ours(address: str) -> bool:
@@ -41,8 +42,6 @@ def check_memory(xml: ElementTree.Element) -> None:
         "is not in a memfd": xml.find("memoryBacking/source[@type='memfd']") is None,
         "is private": not all(map(is_shared, [*([cell.get("memAccess") for cell in cells] or [None]),
                                               *(module.get("access") for module in modules)])),
-        "has huge pages": any(xml.find(path) is not None
-                              for path in ("memoryBacking/hugepages", "devices/memory/source/pagesize")),
         "lies in a file": any(module.get("model") not in ("dimm", "virtio-mem") for module in modules)}
     for fault in (fault for fault, applies in faults.items() if applies):
         raise LaunchError(f"a direct disk cannot use the domain's memory, because some of it {fault}. All of it needs"
@@ -73,7 +72,7 @@ def check(xml: ElementTree.Element) -> list[tuple[str, File, ElementTree.Element
         file = on_volume(Path(path))
         if not file or file.path.suffix == ".qcow2":
             raise LaunchError(f"{path!a} cannot be a direct disk; use a raw image or a view on a csvfs volume")
-        images.check_direct(file)
+        images.check_direct(file, any(xml.find(pages) is not None for pages in HUGE_PAGES))
         found.append((address, file, matching[0]))
     if found:
         check_memory(xml)
@@ -120,7 +119,7 @@ def start(vm: str, xml: ElementTree.Element, node: Node) -> None:
             listener.bind(address)
             os.chown(address, *(qemu_user(xml) or (0, 0)))
             listener.listen()
-            direct.start(vm, node, 0, listener, file, vhost.Disk(
+            direct.start(vm, node, 0, listener, file, direct.Disk(
                 f"the disk {file.path.name!a}", queues or int(xml.findtext("vcpu", "1")),
                 sector_size=sector_size(file.path, node), domain=xml.findtext("uuid", "")), owner.fileno())
 

@@ -21,7 +21,7 @@ from pathlib import Path
 from harness import HarnessError, shell
 from harness.instance import BIN
 from harness.wait import wait_until
-from launch import direct, vhost
+from launch import direct
 
 from .candidates import BARE, BUILDS, FILE, ISCSI, MIB, THIS, Candidate, bare_fuse, bare_threads
 from .loads import BLOCK, SEED, Work, measure, process_cpu
@@ -138,7 +138,7 @@ def connect_direct(qemu: int, connection: socket.socket, path: Path | str) -> "s
     """As vm-launch does. The process ends with QEMU."""
     held = os.open(path, os.O_PATH)
     with connection:
-        process = direct.spawn(BIN / "csv-vm-launch", qemu, connection, held, vhost.Disk("disk"), errors=2)
+        process = direct.spawn(BIN / "csv-vm-direct", qemu, connection, held, direct.Disk("disk"), errors=2)
     os.close(held)
     return process
 

@@ -8,6 +8,7 @@ import pytest
 
 from commands import adm
 from containers import container, make_disk
+from hugepages import _huge_pages  # noqa: F401
 from harness.wait import wait_until
 from plainvm import lost_records, make_disks
 from test_direct_disks import helpers
@@ -66,6 +67,22 @@ def test_it_migrates_and_runs_once(hosts, web1, tmp_path):  # noqa: F811
     assert not helpers(n1.node)
     check_records(web1)
     assert lost_records(n2.node, [(web1.disk, "raw")], web1.numbers(), tmp_path) == []
+
+
+def test_a_guest_with_huge_pages_migrates(hosts, web1, tmp_path, huge_pages):  # noqa: F811
+    n1, n2 = hosts
+    huge_pages(40)
+    web1.xml.write_text(web1.text.replace("<access ", "<hugepages><page size='2048'/></hugepages><access "))
+    n1.virsh("create", web1.xml)
+    web1.goes_on()
+    maps = n1.node.run(["cat", *(f"/proc/{pid}/smaps" for pid in n1.node.named("csvfs"))]).stdout
+    assert re.search(r"KernelPageSize: +2048 kB", maps)
+    restart(n1.node)
+    n1.migrate("web1", n2)
+    web1.goes_on()
+    n2.virsh("destroy", "web1")
+    check_records(web1)
+    assert lost_records(n1.node, [(web1.disk, "raw")], web1.numbers(), tmp_path) == []
 
 
 def test_the_guest_stays_if_the_destination_loses_its_disk(hosts, web1, tmp_path):  # noqa: F811

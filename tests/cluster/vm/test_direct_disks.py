@@ -46,7 +46,7 @@ def web1(cluster, nodes, place, tmp_path, hooks):  # noqa: F811
 
 
 def helpers(node):
-    return node.run(["pgrep", "--ns", node.pid_of("csvlockd"), "--nslist", "mnt", "-f", "csv-vm-launch --direct"],
+    return node.run(["pgrep", "--ns", node.pid_of("csvlockd"), "--nslist", "mnt", "-x", "csv-vm-direct"],
                     check=False).stdout.split()
 
 

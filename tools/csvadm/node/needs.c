@@ -7,6 +7,7 @@
 #include "lib/base/files.h"
 #include "lib/host/program.h"
 #include "lib/text/number.h"
+#include "lib/vm/helpers.h"
 #include "lib/vm/vmfile.h"
 #include "tools/csvadm/node/child.h"
 #include "vm/running.h"
@@ -48,12 +49,19 @@ enum csv_err csv_vm_needs(const char *path, struct csv_vm_needs *needs, struct c
 	return err;
 }
 
+static void note_helper(void *frees_zeros, const struct csv_disk_helper *helper)
+{
+	*(bool *)frees_zeros |= helper->frees_zeros && helper->process >= 0;
+}
+
 void csv_vm_find_untouched(const char *run_dir, const char *vm, struct csv_vm_needs *needs)
 {
 	pid_t qemu = needs->shares_memory ? csv_vm_qemu_pid(run_dir, vm) : 0;
+	bool frees_zeros = false;
 	unsigned long long kib;
 
-	if (!qemu)
+	csv_disk_helpers_each(run_dir, vm, note_helper, &frees_zeros);
+	if (!qemu || frees_zeros)
 		return;
 	csv_line_each(l, "/proc/%d/status", (int)qemu)
 		if (sscanf(l.text, "RssShmem: %llu kB", &kib) == 1 && kib * 1024 < needs->memory)
