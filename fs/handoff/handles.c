@@ -12,6 +12,7 @@
 #include "fs/lease/lease_move.h"
 #include "fs/handoff/handles.h"
 #include "fs/request/view_ops.h"
+#include "lib/base/bug.h"
 #include "lib/base/log.h"
 
 /* ---- the registry of open handles ---- */
@@ -66,6 +67,7 @@ void csv_mount_handle_tell(struct csv_mount *m, const struct csv_handle *h)
 	if (!in_cluster(m) || !h->image)
 		return;
 	state = state_of(m, h, &epoch);
+	CSV_STOP("HANDLE", "telling");
 	tell(m, h, state, epoch);
 }
 

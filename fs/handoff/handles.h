@@ -11,7 +11,10 @@ struct csv_handle;
 enum csv_err csv_mount_handoffs_open(struct csv_mount *m);
 void csv_mount_handoffs_close(struct csv_mount *m);
 
-/* csvlockd's registry hears of a handle of an image: opened or changed; closed; all, after a re-attachment. */
+/*
+ * csvlockd's registry hears of a handle of an image: opened or changed; closed; all, after a re-attachment.
+ * The first needs the table's lock, so that its report cannot arrive after a handoff's newer one.
+ */
 void csv_mount_handle_tell(struct csv_mount *m, const struct csv_handle *h);
 /*
  * A handoff may bring the image at any moment, or take it away, and does what that means to the handles that there are.  One that

@@ -175,6 +175,7 @@ enum csv_err disk_lease_late(struct csv_freq *r)
 	csv_handle_with(r->handle, r->m->handles)
 		give_share(r, r->handle, vm);
 	csv_stats_open(&r->m->stats, &r->handle->stats, vm, r->handle->pid, r->ref.ino);
-	csv_mount_handle_tell(r->m, r->handle);
+	csv_handle_with(r->handle, r->m->handles)
+		csv_mount_handle_tell(r->m, r->handle);
 	return CSV_OK;
 }

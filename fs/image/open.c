@@ -85,7 +85,8 @@ enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool uses)
 	CSV_STOP("OPEN", "leased");
 	csv_handle_add(r->m->handles, h);
 	csv_mount_handle_join(r->m, h);
-	csv_mount_handle_tell(r->m, h);
+	csv_handle_with(h, r->m->handles)
+		csv_mount_handle_tell(r->m, h);
 	r->handle = h;
 	r->undo = abandon_opened;
 	return CSV_OK;

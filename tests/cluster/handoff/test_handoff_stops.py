@@ -8,6 +8,7 @@ import random
 import sys
 import time
 import uuid
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 
@@ -109,6 +110,24 @@ def test_opened_while_they_come(stage, disks):
     """Let in because they were about to come; when it is done, they are there."""
     move_while(stage, disks, DESTINATION, "OPEN.leased", "open", "d0", disks[0], "O_RDWR")
     assert stage.agents[DESTINATION].pwrite("d0", "here", 0) == 4
+
+
+def test_reported_while_they_come(stage, disks):
+    """The open's late report must not replace that of the handoff. The next migration would leave the disk out."""
+    node, agent = stage.cluster.node(DESTINATION), stage.agents[DESTINATION]
+    ident = prepare(stage.cluster, disks)
+    hold_at(node, "HANDLE.telling")
+    agent.begin("open", "d0", disks[0], "O_RDWR")
+    stage.cluster.wait_until("the open", held_file(node).exists, 10, every=0.01)
+    with ThreadPoolExecutor(1) as thread:
+        commit = thread.submit(csvadm, stage.cluster.node(SOURCE), "handoff", "commit", ident)
+        wait([commit], 1)  # It may wait for the open.
+        let_go(node)
+        assert commit.result()["outcome"] == "moved"
+    agent.finish()
+    csvadm(node, "handoff", "finish", ident)
+    assert [handle["state"] for handle in csvadm(node, "handle", "list")["handles"]
+            if handle["pid"] == agent.child.pid] == ["leased"]
 
 
 def test_opened_while_they_go(stage, disks):
