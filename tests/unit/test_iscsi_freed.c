@@ -215,6 +215,7 @@ static void test_foreign_maker_keeps_its_key(void **state)
 {
 	make_untyped_maker(FOREIGN_KEY);
 	csv_bdev_close(open_lun(TGT_LUN));
+	a.dev->ops->set_guard(a.dev, NULL); /* it would register the key again */
 	assert_int_equal(a.dev->ops->pr_register(a.dev, 0), CSV_OK);
 	assert_int_equal(status().holder, FOREIGN_KEY);
 	assert_int_equal(status().nkeys, 3);

@@ -48,7 +48,8 @@ static void test_reservations(void **state)
 
 	/* Again: the key is absent, which PREEMPT answers with a conflict. */
 	assert_int_equal(a.dev->ops->pr_preempt(a.dev, 0xa, 0xb, CSV_PR_WRITE_EXCLUSIVE_ALL_REG, &aborted), CSV_OK);
-	/* Without a key of our own it is we who are out. */
+	/* Without a key of our own it is we who are out.  A guard would register it again. */
+	a.dev->ops->set_guard(a.dev, NULL);
 	assert_int_equal(a.dev->ops->pr_register(a.dev, 0), CSV_OK);
 	assert_int_equal(a.dev->ops->pr_preempt(a.dev, 0xa, 0xb, CSV_PR_WRITE_EXCLUSIVE_ALL_REG, &aborted),
 			 CSV_CONFLICT);
