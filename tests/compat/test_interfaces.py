@@ -57,7 +57,7 @@ def test_the_comparison_finds_a_break(old, new):
 
 
 # No program uses these. Only the launcher itself imported the modules, and the pages are now SURVIVE.md.
-MERGED = {"opt/csvfs/lib/csvfs/launch/raw_disk.py", "opt/csvfs/lib/csvfs/launch/rights.py",
+MERGED = {*(f"opt/csvfs/lib/csvfs/launch/{module}.py" for module in ("raw_disk", "rights", "vhost")),
           *(f"opt/csvfs/share/doc/csvfs/internals/{page}.md" for page in ("RELOAD", "RESTART", "SHADOWS"))}
 # The same holds for the modules of libvirt's hook, which are now installed in their own package.
 HOOK_PACKAGE = re.compile(r"(?<=/lib/csvfs/)libvirt_hook/")
