@@ -216,12 +216,16 @@ def test_a_chain_never_outgrows_the_longest_path(vm, tmp_path):
 def test_salvage_lists_what_is_wrong(vm):
     for _ in range(2):
         vm.back_up()
-    rot(vm.dest / "0001/disk0.qcow2", 3 * MIB)
+    # An image's clusters lie in any order. The second backup has replaced none at this place of the disk.
+    image, place = vm.dest / "0001/disk0.qcow2", 3 * MIB
+    extents = json.loads(subprocess.check_output(["qemu-img", "map", "--output=json", image]))
+    extent, = (each for each in extents if 0 <= place - each["start"] < each["length"])
+    rot(image, extent["offset"] + place - extent["start"])
     assert "--salvage" in run("vm", "restore", vm.dest, "--name", "b", "--volume", vm.mnt, code=DAMAGED).stderr
     good = vm.saved["0002"]
     data, (bad,) = vm.restored("0002", "--salvage")
-    assert bad["length"] == UNIT and data[:bad["offset"]] + data[bad["offset"] + UNIT:] == (
-        good[:bad["offset"]] + good[bad["offset"] + UNIT:]) and data != good
+    assert (bad["offset"], bad["length"]) == (place, UNIT) and data != good
+    assert data[:place] + data[place + UNIT:] == good[:place] + good[place + UNIT:]
     shutil.rmtree(vm.dest / "0001")
     data, ranges = vm.restored("0002", "--salvage")
     assert [at for at in range(0, SIZE, UNIT) if data[at:at + UNIT] != good[at:at + UNIT]] == [
