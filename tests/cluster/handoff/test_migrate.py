@@ -249,6 +249,7 @@ def test_destination_without_a_path_is_refused(cluster, web1):
     wait_until("n1 to know of the lost path", lambda: csvadm(n1, "status")["waiting_for"], redirect.WAIT_S)
     done = n1.run([BIN / "csvadm", *words, "--check"], check=False)
     assert done.returncode == 2 and "vol1 is paused on n2, which has lost its path" in done.stderr, done.stderr
+    assert "vol1 is paused on n2" in n1.run([BIN / "csvadm", *words], check=False).stderr
     cluster.lun_heal("n2")
     wait_until("n1 to know that it is back", lambda: not csvadm(n1, "status")["waiting_for"], redirect.WAIT_S)
     assert csvadm(n1, *words)["outcome"] == "moved"

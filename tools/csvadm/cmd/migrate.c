@@ -6,6 +6,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/try.h"
 #include "lib/client/reload.h"
 #include "lib/text/json.h"
@@ -23,6 +24,8 @@
 #include "tools/csvadm/volume/claims.h"
 
 #define DECIDE_MS 120000
+#define SETTLE_MS 3000
+#define SETTLE_STEP_US 100000
 #define BLACKOUT_MAX_MS 2000000 /* QEMU takes no higher downtime-limit */
 #define SEE_CHECK "see csvadm migrate VM --to NODE --check"
 
@@ -196,10 +199,24 @@ static enum csv_err judge(struct csv_call *c, const struct wish *w, const json_t
 	return CSV_OK;
 }
 
+/* A mount pauses for a moment whenever it checks its LUN, as after another node's reload. */
+static enum csv_err look_until_settled(struct csv_call *c, struct csv_client *cl, const struct wish *w, json_t **list)
+{
+	bool waits = !w->check && !(w->override && csv_has_word(w->override, "volumes"));
+
+	for (uint64_t until = csv_mono_ms() + SETTLE_MS;; usleep(SETTLE_STEP_US)) {
+		TRY(look(c, cl, w, list));
+		if (!waits || csv_mono_ms() >= until ||
+		    !json_is_false(json_object_get(csv_json_find(*list, "check", "volumes"), "ok")))
+			return CSV_OK;
+		json_decref(*list);
+	}
+}
+
 static enum csv_err before(struct csv_call *c, struct csv_client *cl, const struct wish *w)
 {
 	json_t *list = NULL;
-	enum csv_err err = look(c, cl, w, &list);
+	enum csv_err err = look_until_settled(c, cl, w, &list);
 
 	if (err)
 		return err;
