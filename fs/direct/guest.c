@@ -53,6 +53,8 @@ void guest_free(struct guest *g)
 
 bool guest_is_spoiled(const struct guest *g)
 {
+	if (!mapping_any_is_spoiled())
+		return false;
 	for (const struct guest_region *r = g->region; r < g->region + g->count; r++)
 		if (mapping_is_spoiled(r->mapping))
 			return true;

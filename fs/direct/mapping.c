@@ -6,6 +6,7 @@
 #include <linux/kcmp.h>
 #include <linux/magic.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/param.h>
@@ -39,6 +40,8 @@ static struct {
 	struct sigaction other_faults;
 } all = { .lock = PTHREAD_MUTEX_INITIALIZER, .list = CSV_LIST_INIT(all.list) };
 
+static _Atomic unsigned spoiled_mappings;
+
 uint64_t mapping_safe_size(int fd)
 {
 	int seals = fcntl(fd, F_GET_SEALS);
@@ -62,6 +65,7 @@ static bool spoil(uintptr_t address)
 
 		if (offset >= m->size)
 			continue;
+		spoiled_mappings += !m->spoiled;
 		m->spoiled = true;
 		replaced = mmap(m->at + offset - offset % m->page_size, m->page_size, PROT_READ | PROT_WRITE,
 				MAP_FIXED | MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0) != MAP_FAILED;
@@ -99,6 +103,12 @@ bool mapping_has_huge_pages(const struct mapping *mapping)
 bool mapping_is_spoiled(const struct mapping *mapping)
 {
 	return mapping->spoiled;
+}
+
+bool mapping_any_is_spoiled(void)
+{
+	atomic_signal_fence(memory_order_seq_cst); /* the caller's own access may raise the signal */
+	return spoiled_mappings;
 }
 
 /* ---- mapping and unmapping ---- */
@@ -159,6 +169,7 @@ enum csv_err mapping_get(int fd, uint64_t size, struct mapping **mapping, unsign
 /* MADV_DONTNEED drops only the page tables of a shared mapping, and not its data. */
 static void unmap(struct mapping *m)
 {
+	spoiled_mappings -= m->spoiled;
 	for (size_t done = 0; done < m->size; done += DROP_BYTES)
 		madvise(m->at + done, MIN(DROP_BYTES, m->size - done), MADV_DONTNEED);
 	munmap(m->at, m->size);

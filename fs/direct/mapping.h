@@ -24,5 +24,6 @@ bool mapping_has_huge_pages(const struct mapping *mapping);
  * nothing that was read or written before this call counts.  mapping_get() never returns a spoiled mapping.
  */
 bool mapping_is_spoiled(const struct mapping *mapping);
+bool mapping_any_is_spoiled(void);
 
 #endif

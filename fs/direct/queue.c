@@ -67,7 +67,7 @@ struct queue {
 	struct csv_list spare, ready, held;
 	unsigned taken, in_engine, served;
 	size_t writing;
-	enum csv_err stuck; /* why CSV_QUEUE_NO_WAIT or spoiled memory ends the run */
+	enum csv_err stuck; /* why CSV_QUEUE_NO_WAIT ends the run */
 	bool active;	    /* it has taken a request since the timer last expired */
 	bool started, idle, sleeps, timed, stopped, interrupted, warned;
 	struct ring ring;
@@ -95,7 +95,7 @@ static size_t writing_of(const struct request *req)
 
 static bool is_ending(const struct queue *q)
 {
-	return q->stopped || q->interrupted || q->idle || q->stuck || q->ring.broken;
+	return q->stopped || q->interrupted || q->idle || q->stuck || q->ring.broken || guest_is_spoiled(&q->guest);
 }
 
 static bool peek(void *arg)
@@ -166,25 +166,25 @@ static void interrupt_guest(void *arg)
 	interrupt_send(q->call);
 }
 
-/* A failed flush is answered in any case, because a second try would hide that writes are lost (J4). */
+/*
+ * The data, the status and the used entry are written first.  If one of them may have missed the guest's memory, the
+ * request stays in flight and is repeated after the stop.  A flush that has lost writes then fails again (J4).
+ */
 static void answer(struct queue *q, struct request *req)
 {
-	uint32_t written = block_answer(&req->block, &req->chain, &q->guest);
-	bool tells_loss = req->block.op == BLOCK_FLUSH && req->block.status != VIRTIO_BLK_S_OK;
-
-	if (guest_is_spoiled(&q->guest) && !tells_loss) {
-		q->stuck = CSV_STALE;
+	ring_write_entry(&q->ring, req->head, block_answer(&req->block, &req->chain, &q->guest));
+	if (guest_is_spoiled(&q->guest)) {
 		move(req, &q->held);
 		return;
 	}
-	if (ring_complete(&q->ring, req->head, written) && !csv_loop_defer_notify(q))
+	if (ring_complete(&q->ring, req->head) && !csv_loop_defer_notify(q))
 		interrupt_guest(q);
 	put(q, req);
 }
 
 /*
  * QEMU does not see an error of ours, so the request waits, and the caller pauses the guest.  A flush that has failed
- * for another reason than space or the lease reports lost writes (J4), which a second try would hide.
+ * for another reason than space or the lease reports lost writes (J4), so it would wait for ever.
  */
 static bool must_wait(const struct request *req)
 {
@@ -222,15 +222,12 @@ static void hold(struct queue *q, struct request *req)
 static void end_piece(struct request *req)
 {
 	struct queue *q = req->q;
-	bool waits = req->err && must_wait(req);
+	bool waits = req->err && !guest_is_spoiled(&q->guest) && must_wait(req);
 
 	free(req->buffer.iov_base);
 	pthread_mutex_lock(&q->lock);
 	q->in_engine--;
-	if (req->err && req->block.op != BLOCK_FLUSH && guest_is_spoiled(&q->guest)) {
-		q->stuck = CSV_STALE;
-		move(req, &q->held);
-	} else if (waits) {
+	if (waits) {
 		hold(q, req);
 	} else if (!req->err && req->done < req->block.len) {
 		move(req, &q->ready);
@@ -294,7 +291,7 @@ static enum csv_err prepare_buffer(struct request *req)
 		if (op == BLOCK_WRITE)
 			csv_iov_gather(req->piece, req->npiece, 0, req->buffer.iov_base, req->piece_len);
 	}
-	return op != BLOCK_FLUSH && guest_is_spoiled(&req->q->guest) ? CSV_STALE : CSV_OK;
+	return guest_is_spoiled(&req->q->guest) ? CSV_STALE : CSV_OK;
 }
 
 static void start_piece(struct request *req)

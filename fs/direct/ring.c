@@ -198,15 +198,21 @@ bool ring_take(struct ring *r, uint16_t *head, struct ring_chain *chain)
 	return true;
 }
 
-bool ring_complete(struct ring *r, uint16_t head, uint32_t written)
+void ring_write_entry(const struct ring *r, uint16_t head, uint32_t written)
+{
+	struct vring_used_elem *element = &r->used->ring[r->record->used % r->size];
+
+	*element = (struct vring_used_elem){ htole32(head), htole32(written) };
+	guest_wrote(r->guest, element, sizeof(*element));
+	(void)*(volatile uint16_t *)&r->used->idx;
+}
+
+bool ring_complete(struct ring *r, uint16_t head)
 {
 	struct ring_record *record = r->record;
 	uint16_t place = record->used;
-	struct vring_used_elem *element = &r->used->ring[place % r->size];
 
 	CSV_ASSERT(head < r->size && record->order[head]);
-	*element = (struct vring_used_elem){ htole32(head), htole32(written) };
-	guest_wrote(r->guest, element, sizeof(*element));
 	record->completing = head;
 	CSV_STOP("QUEUE", "completing");
 	store(r, &r->used->idx, (uint16_t)(place + 1));

@@ -53,8 +53,13 @@ void ring_stop(struct ring *r);
 bool ring_has_request(const struct ring *r);
 /* False: there is none, or the ring is broken. */
 bool ring_take(struct ring *r, uint16_t *head, struct ring_chain *chain);
-/* Returns whether the guest wants an interrupt.  `written` bytes of the chain have changed, and are logged. */
-bool ring_complete(struct ring *r, uint16_t head, uint32_t written);
+/*
+ * Writes the next used entry, which the guest does not see yet.  `written` bytes of the chain have changed, and are
+ * logged.  It also touches the used index, so that a missing page shows before the request counts as complete.
+ */
+void ring_write_entry(const struct ring *r, uint16_t head, uint32_t written);
+/* Publishes that entry.  Returns whether the guest wants an interrupt. */
+bool ring_complete(struct ring *r, uint16_t head);
 /* Asks the guest to notify us of the next request.  Call ring_has_request() afterwards. */
 void ring_arm(struct ring *r);
 

@@ -150,12 +150,13 @@ class Frontend:
         if self.get(USED + 4 + SIZE * 8) == before if self.features & F_EVENT_INDEX else not self.get(USED):
             os.eventfd_write(self.kick, 1)
 
-    def offer(self, head, kind, offset=0, buffers=()):
-        """buffers: address and length of each."""
+    def offer(self, head, kind, offset=0, buffers=(), status=None):
+        """buffers: address and length of each. status: its address, if it is not to follow the header."""
         header, table = HEADERS + 32 * head, TABLES + 8192 * head
         struct.pack_into("<IIQB", self.memory, header, kind, 0, offset // SECTOR, 0xff)
         direction = WRITABLE if kind in (READ, GET_ID) else 0
-        chain = [(header, 16, NEXT), *((*each, NEXT | direction) for each in buffers), (header + 16, 1, WRITABLE)]
+        chain = [(header, 16, NEXT), *((*each, NEXT | direction) for each in buffers),
+                 (status or header + 16, 1, WRITABLE)]
         for number, (at, *rest) in enumerate(chain):
             struct.pack_into("<QIHH", self.memory, table + 16 * number, self.origin + at, *rest, number + 1)
         struct.pack_into("<QIHH", self.memory, DESCRIPTORS + 16 * head, self.origin + table, 16 * len(chain),

@@ -33,8 +33,9 @@ static void serve(struct ring *ring, const struct csv_ioctl_queue *disk, bool an
 			CSV_ASSERT(skip + b.len <= csv_iov_len(data, count));
 		if (b.op == BLOCK_READ)
 			csv_iov_zero(data, count, skip, b.len);
+		ring_write_entry(ring, head, block_answer(&b, &chain, ring->guest));
 		if (answers_odd || head % 2 == 0)
-			ring_complete(ring, head, block_answer(&b, &chain, ring->guest));
+			ring_complete(ring, head);
 	}
 	ring_arm(ring);
 }

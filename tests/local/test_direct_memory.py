@@ -13,13 +13,15 @@ import struct
 
 import pytest
 
-from frontend import DATA, MEMORY, MIB, OK, PAGE, READ, REMOVE_REGION, SET_CHANNEL, WRITE, Frontend, memory_file
-from harness.wait import wait_until
+from frontend import (AVAILABLE, DATA, DESCRIPTORS, F_FLUSH, FLUSH, IOERR, MAPPED_AT, MEMORY, MIB, OK, PAGE, READ,
+                      REMOVE_REGION, SET_CHANNEL, SET_FEATURES, SET_KICK, SET_RINGS, WRITE, Frontend, memory_file)
+from harness.wait import PATIENCE_S, wait_until
 from hugepages import HUGE_PAGES, _huge_pages  # noqa: F401
-from kept import _kept, _unmounted, ending, read  # noqa: F401
+from kept import _kept, _stoppable, _unmounted, ending, read  # noqa: F401
 from test_reload import make_disks, reload
 
 MAP_NORESERVE = 0x4000
+HUGE = 2 * MIB
 
 
 def mappings(pid):
@@ -91,25 +93,36 @@ def test_pages_that_a_migration_only_reads_are_given_back(mnt):
         assert all(memory[place] == byte for place, byte in written.items()) and guest.read(0, PAGE) == bytes(PAGE)
 
 
+@contextlib.contextmanager
+def memory_with_a_hole(guest, huge_pages):
+    """Huge pages at the guest's address MEMORY. The host cannot supply the last, as after a balloon has freed it."""
+    size = (int((HUGE_PAGES / "free_hugepages").read_text()) + 2) * HUGE
+    huge_pages(1)
+    with (memory_file(size, flags=os.MFD_HUGETLB) as file,
+          mmap.mmap(file.fileno(), size, mmap.MAP_SHARED | MAP_NORESERVE) as memory):
+        os.posix_fallocate(file.fileno(), 0, size - HUGE)
+        huge_pages(0)
+        guest.add_region(MEMORY, size, file)
+        yield memory, size - HUGE
+
+
+def lacks_a_page(guest):
+    assert select.select([guest.process.stderr], [], [], PATIENCE_S)[0]
+    return "cannot supply a page" in guest.process.stderr.readline()
+
+
 # Safety rules: D1, D4
 @pytest.mark.parametrize("kind", [READ, WRITE])
 def test_huge_pages_and_one_that_the_host_cannot_supply(kept, huge_pages, kind):
-    """A balloon leaves such a hole. The request waits, and then uses the guest's real page."""
-    huge, data = 2 * MIB, random.Random(1).randbytes(2 * MIB)
-    spare = int((HUGE_PAGES / "free_hugepages").read_text()) + 2  # more pages than the host can supply
-    raw, vhdx = make_disks(kept.mnt)
-    huge_pages(1)
-    with (Frontend(raw) as guest, Frontend(vhdx) as other, memory_file(spare * huge, flags=os.MFD_HUGETLB) as file,
-          mmap.mmap(file.fileno(), spare * huge, mmap.MAP_SHARED | MAP_NORESERVE) as memory):
-        os.posix_fallocate(file.fileno(), 0, (spare - 1) * huge)
-        memory[:huge], hole, server = data, (spare - 1) * huge, kept.server()
-        guest.add_region(MEMORY, spare * huge, file)
-        assert guest.request(WRITE, 0, [(MEMORY, huge)]) == OK and guest.read(0, huge) == data
+    """The request waits, and then uses the guest's real page."""
+    data, (raw, vhdx) = random.Random(1).randbytes(HUGE), make_disks(kept.mnt)
+    with Frontend(raw) as guest, Frontend(vhdx) as other, memory_with_a_hole(guest, huge_pages) as (memory, hole):
+        memory[:HUGE], server = data, kept.server()
+        assert guest.request(WRITE, 0, [(MEMORY, HUGE)]) == OK and guest.read(0, HUGE) == data
         assert guest.request(READ, PAGE, [(MEMORY + 7, MIB)]) == OK and memory[7:MIB + 7] == data[PAGE:PAGE + MIB]
-        huge_pages(0)
         guest.offer(1, kind, 0, [(MEMORY + hole, PAGE)])
-        assert "cannot supply a page" in guest.process.stderr.readline() and not guest.has_answer()
-        assert other.read(0, PAGE) == bytes(PAGE) and os.pread(guest.image.fileno(), huge, 0) == data
+        assert lacks_a_page(guest) and not guest.has_answer()
+        assert other.read(0, PAGE) == bytes(PAGE) and os.pread(guest.image.fileno(), HUGE, 0) == data
         base = guest.stop()
         huge_pages(2)
         memory[hole:hole + PAGE] = b"a" * PAGE
@@ -118,6 +131,44 @@ def test_huge_pages_and_one_that_the_host_cannot_supply(kept, huge_pages, kind):
         assert memory[hole:hole + PAGE] == guest.read(0, PAGE) == (data[:PAGE] if kind == READ else b"a" * PAGE)
     wait_until("the memory to be given back", lambda: not mappings(kept.server()))
     kept.umount()
+
+
+# Safety rules: D1, J4
+def test_a_failed_flush_whose_status_lies_in_a_missing_page(stoppable, huge_pages):
+    """The guest would find a zero there, which means success."""
+    with Frontend(make_disks(stoppable.mnt)[1]) as guest, memory_with_a_hole(guest, huge_pages) as (memory, hole):
+        stoppable.stop.write_text("VIEW.inherit lie")  # The successor loses the view's changes.
+        while stoppable.stop.exists():  # The timer may write the tables before the crash.
+            os.pwrite(guest.image.fileno(), b"x" * PAGE, guest.image.seek(MIB, os.SEEK_CUR))
+            stoppable.crash()
+        assert guest.request(FLUSH) == IOERR
+        guest.offer(1, FLUSH, status=MEMORY + hole)
+        assert lacks_a_page(guest) and not guest.has_answer()
+        base = guest.stop()
+        huge_pages(2)
+        guest.start_ring(base)
+        assert guest.answer()[0] == 1 and memory[hole] == IOERR
+        guest.disconnect()
+        with pytest.raises(OSError, match="Input/output"):
+            guest.image.close()
+
+
+# Safety rules: D1, D2
+@pytest.mark.parametrize("start", [0, -4], ids=["index", "entry"])
+def test_a_used_ring_in_a_missing_page(mnt, huge_pages, start):
+    """The guest must not find an old entry, and no request may be forgotten."""
+    with Frontend(make_disks(mnt)[0], F_FLUSH) as guest, memory_with_a_hole(guest, huge_pages) as (memory, hole):
+        used = hole + start
+        assert guest.stop() == 0
+        guest.offer(7, READ, 0, [(DATA, PAGE)])
+        guest.send(SET_RINGS, struct.pack("<4Q8x", 0, MAPPED_AT + DESCRIPTORS, MAPPED_AT + MEMORY + used,
+                                          MAPPED_AT + AVAILABLE))
+        guest.send(SET_KICK, struct.pack("<Q", 0), [guest.kick])
+        assert lacks_a_page(guest)
+        huge_pages(2)
+        assert struct.unpack_from("<HI", memory, used + 2) == (0, 0)
+        guest.send(SET_FEATURES, struct.pack("<Q", F_FLUSH))
+        wait_until("the answer", lambda: struct.unpack_from("<HI", memory, used + 2) == (1, 7))
 
 
 def test_no_queue_and_no_successor_waits_until_memory_is_unmapped(kept):
