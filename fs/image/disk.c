@@ -51,6 +51,12 @@ bool disk_creates_log(struct csv_freq *r)
 	       ((flags & O_ACCMODE) == O_WRONLY && (caller_is_named(r) || freq_role(r) == CSV_PROGRAM_QEMU));
 }
 
+/* swtpm opens only the file that it maps with O_RDWR.  That file is empty if swtpm has just created it. */
+bool disk_is_tpm_state(struct csv_freq *r)
+{
+	return (r->u.open.flags & O_ACCMODE) == O_RDWR && freq_role(r) == CSV_PROGRAM_SWTPM;
+}
+
 bool disk_is_opened(struct csv_freq *r)
 {
 	int flags = r->u.open.flags, access = flags & O_ACCMODE;
@@ -68,7 +74,7 @@ bool disk_is_opened(struct csv_freq *r)
 	if (caller_is_named(r))
 		return !(flags & O_NOFOLLOW && freq_role(r) == CSV_PROGRAM_QEMU);
 	/* Any user can run QEMU, so it marks only what the kernel lets it write. */
-	return access == O_RDWR && !(flags & O_NOFOLLOW) && freq_role(r) == CSV_PROGRAM_QEMU;
+	return disk_is_tpm_state(r) || (access == O_RDWR && !(flags & O_NOFOLLOW) && freq_role(r) == CSV_PROGRAM_QEMU);
 }
 
 /* BUSY: another process of this node is writing the file, for example a copy that has not finished. */

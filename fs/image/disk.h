@@ -7,6 +7,8 @@
 
 /* Whether this open, of the plain file in r->attr, is that of a VM which opens a disk. */
 bool disk_is_opened(struct csv_freq *r);
+/* Whether this open is that of swtpm, which maps the file. */
+bool disk_is_tpm_state(struct csv_freq *r);
 /* Marks r->ref; names its own locks, in a worker.  BUSY: the VM `writes`, and so does another process here. */
 enum csv_err disk_mark(struct csv_freq *r, bool writes);
 /* The same for such an open.  An open for reading gets OK even if there is no space for the mark. */

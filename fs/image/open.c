@@ -52,7 +52,7 @@ enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool uses)
 	h->writable = (h->flags & O_ACCMODE) != O_RDONLY;
 	h->view_node = r->view.node;
 	h->image = r->attr.flags & CSV_INODE_IMAGE;
-	h->mapped = h->image && h->writable && !h->view_node && r->attr.size && freq_role(r) == CSV_PROGRAM_SWTPM;
+	h->mapped = h->image && !h->view_node && disk_is_tpm_state(r);
 	h->loops = h->image && h->writable && freq_role(r) == CSV_PROGRAM_LOOP;
 	h->counted = r->u.open.counted;
 	if (h->writable || !h->counted)

@@ -117,6 +117,19 @@ def test_plain_qemu_leases_its_disk_and_not_its_log(volume, mnt):
         log.write_bytes(b"")
 
 
+@pytest.mark.parametrize("name", ["vm-100-disk-1.raw", "state"])
+def test_swtpm_maps_a_state_that_it_creates(volume, mnt, name):
+    """swtpm_setup removes a file without a state, and keeps one that has a state."""
+    path = mnt / name
+    path.write_bytes(bytes(4 << 20))
+    setup = ["swtpm_setup", "--tpmstate", f"file://{path}", "--tpm2", "--ecc", "--runas", "0", "--not-overwrite"]
+    subprocess.run(setup, check=True, timeout=60)
+    state = path.read_bytes()
+    assert state[192:].strip(b"\0") and is_image(volume, path)
+    subprocess.run(setup, check=True, timeout=60)
+    assert path.read_bytes() == state
+
+
 def test_plain_qemu_does_not_mark_what_it_only_reads(volume, mnt):
     (mnt / "base").write_bytes(bytes(1 << 20))
     with qemu(*disk(mnt / "base", ",read-only=on")) as vm:
