@@ -9,7 +9,10 @@ use warnings;
 
 use File::Basename qw(basename dirname);
 use File::Path qw(make_path remove_tree);
-use JSON qw(decode_json);
+use IO::Select;
+use JSON::PP qw(decode_json encode_json);
+use POSIX ();
+use Time::HiRes qw(CLOCK_MONOTONIC clock_gettime);
 
 use PVE::ProcFSTools;
 use PVE::Storage::Plugin;
@@ -58,24 +61,147 @@ sub check_config {
     return $checked;
 }
 
+# ---- the volume's state ----
+#
+# A process that touches a paused volume waits, and not even SIGKILL ends it. pvestatd polls all storages in one process,
+# so outside a task only a probe touches the volume. The three limits add up to less than 2 s.
+
+use constant { STATE_SECONDS => 1.3, ACTIVATE_SECONDS => 0.3, SPACE_SECONDS => 0.3 };
+
+# A task waits this long for a pause to end, such as a restart of corosync. Proxmox's cluster locks last for 60 s.
+use constant TASK_SECONDS => 30;
+
+my %USABLE = map { $_ => 1 } qw(online redirected frozen recovering);
+my %LOST = map { $_ => 1 } qw(fenced failed down);
+
+my %late;        # by name: the pipe of a probe that has not answered in time
+my %reported;    # by path: what csvlockd last said about the volume
+
+sub now {
+    return clock_gettime(CLOCK_MONOTONIC);
+}
+
+# The probe may outlive its caller, so it must keep none of the caller's locks and pipes.
+sub run_probe {
+    my ($pipe, $code) = @_;
+    @SIG{qw(HUP INT TERM QUIT CHLD)} = ('DEFAULT') x 5;
+    open(my $null, '+<', '/dev/null') or return;
+    opendir(my $folder, '/proc/self/fd') or return;
+    POSIX::dup2(fileno($null), $_) for grep { /^\d+\z/ && $_ != fileno($pipe) } readdir($folder);
+    syswrite($pipe, encode_json(eval { +{ result => [$code->()] } } // { error => "$@" }));
+    return;
+}
+
+# Runs the code in a process that nobody waits for, and returns its results or throws its error. Returns nothing if the
+# code is late, or if the last probe of that name is still running.
+sub probe {
+    my ($name, $seconds, $code) = @_;
+    return if $late{$name} && !IO::Select->new($late{$name})->can_read(0);
+    delete $late{$name};
+    my $deadline = now() + $seconds;
+    pipe(my $reader, my $writer) or die "cannot create a pipe: $!\n";
+    my $pid = fork() // die "cannot fork: $!\n";
+    if (!$pid) {
+        run_probe($writer, $code) if !(fork() // 1);
+        POSIX::_exit(0);
+    }
+    close($writer);
+    waitpid($pid, 0);
+    my $json = '';
+    while ((my $left = $deadline - now()) > 0) {
+        next if !IO::Select->new($reader)->can_read($left);
+        next if sysread($reader, $json, 65536, length($json)) // 1;
+        my $answer = decode_json($json || '{"result": []}');
+        die $answer->{error} if $answer->{error};
+        return @{ $answer->{result} };
+    }
+    $late{$name} = $reader;
+    return;
+}
+
 # It reads only the mount table, which works while the volume is paused.
-sub is_mounted {
-    my ($scfg, $cache) = @_;
-    $cache->{mountdata} //= PVE::ProcFSTools::parse_proc_mounts();
-    return scalar grep { $_->[2] eq FILESYSTEM && index("$scfg->{path}/", "$_->[1]/") == 0 } @{ $cache->{mountdata} };
+sub mount_point {
+    my ($scfg) = @_;
+    my @above = grep { $_->[2] eq FILESYSTEM && index("$scfg->{path}/", "$_->[1]/") == 0 }
+        @{ PVE::ProcFSTools::parse_proc_mounts() };
+    return @above ? $above[-1][1] : undef;
 }
 
-sub status {
-    my ($class, $storeid, $scfg, $cache) = @_;
-    return is_mounted($scfg, $cache) ? $class->SUPER::status($storeid, $scfg, $cache) : undef;
+# If one volume does not answer, csvadm fails but still lists the others.
+sub listed_volumes {
+    my $json = '';
+    eval { run_command([qw(csvadm --json --timeout 1 volume list)], outfunc => sub { $json .= shift }) };
+    return eval { @{ decode_json($json)->{volumes} } };
 }
 
+# Returns why the storage cannot be used, and whether that may pass by itself. Returns nothing if it can be used.
+sub why_offline {
+    my ($scfg) = @_;
+    my $path = $scfg->{path};
+    my $mount = mount_point($scfg) // return "$path is not on a mounted csvfs volume";
+    my $deadline = now() + STATE_SECONDS;
+    my ($volume) = grep { $_->{mount} eq $mount } probe('list', STATE_SECONDS, \&listed_volumes);
+    $reported{$path} = $volume;
+    if (!$volume) {    # With lock=local, a volume needs no csvlockd.
+        return if probe("read $mount", $deadline - now(), sub { opendir(my $top, $mount) or return; readdir($top) });
+        return ("the volume on $mount does not answer", 1);
+    }
+    return if $USABLE{ $volume->{state} };
+    my $reason = $volume->{reason} ? " ($volume->{reason})" : '';
+    return ("the state of the volume on $mount is '$volume->{state}'$reason", !$LOST{ $volume->{state} });
+}
+
+sub in_task {
+    return PVE::RESTEnvironment->can('is_worker') && PVE::RESTEnvironment->is_worker();
+}
+
+sub require_online {
+    my ($scfg) = @_;
+    my $deadline = now() + (in_task() ? TASK_SECONDS : 0);
+    while (my ($why, $may_pass) = why_offline($scfg)) {
+        die "$why; see csvadm status\n" if !$may_pass || now() >= $deadline;
+        sleep(1);
+    }
+    return 1;
+}
+
+# Proxmox calls this before it activates the storage, and so before each call that lists, creates or starts something.
+sub check_connection {
+    my ($class, $storeid, $scfg) = @_;
+    return require_online($scfg);
+}
+
+# A probe that is late creates the storage's folders as soon as it can.
 sub activate_storage {
     my ($class, $storeid, $scfg, $cache) = @_;
-    die "storage '$storeid': $scfg->{path} is not on a mounted csvfs volume; see csvadm status\n"
-        if !is_mounted($scfg, $cache);
-    return $class->SUPER::activate_storage($storeid, $scfg, $cache);
+    die "storage '$storeid': $scfg->{path} is not on a mounted csvfs volume; see csvadm status\n" if !mount_point($scfg);
+    my $activate = sub { $class->SUPER::activate_storage($storeid, $scfg, $cache); return };
+    in_task() ? $activate->() : probe("activate $storeid", ACTIVATE_SECONDS, $activate);
+    return 1;
 }
+
+# csvlockd's figure for the free space may lack what other nodes have allocated, so it is only the fallback.
+sub status {
+    my ($class, $storeid, $scfg, $cache) = @_;
+    return if !mount_point($scfg);
+    my @space = probe("space $storeid", SPACE_SECONDS, sub { $class->SUPER::status($storeid, $scfg, $cache) });
+    return map { /^([\d.e+]+)\z/ } @space if $space[0];
+    my $volume = $reported{ $scfg->{path} } or return;
+    my ($size, $free) = map { /^(\d+)\z/ } @$volume{qw(size free)};
+    return ($size, $free, $size - $free, 1);
+}
+
+# Proxmox asks these questions without activating the storage.
+for my $question (qw(volume_size_info volume_snapshot_info get_volume_attribute)) {
+    no strict 'refs';
+    *$question = sub {
+        my ($class, $scfg, @rest) = @_;
+        require_online($scfg);
+        return $class->${ \"SUPER::$question" }($scfg, @rest);
+    };
+}
+
+# ---- leases and handoffs ----
 
 # The lease of whoever writes the file, or undef.
 sub lease_of {
@@ -138,6 +264,7 @@ sub is_raw {
 sub uses_clones {
     my ($class, $scfg, $volname) = @_;
     return 0 if !$class->is_raw($volname);
+    require_online($scfg);
     my $json = '';
     run_command(['csvadm', '--json', 'volume', 'info', $scfg->{path}], outfunc => sub { $json .= shift });
     return scalar grep { $_ eq 'clones' } @{ decode_json($json)->{features} };
