@@ -20,7 +20,7 @@ use PVE::Tools qw(run_command);
 
 use base qw(PVE::Storage::DirPlugin);
 
-use constant NEWEST_API => 15;
+use constant NEWEST_API => 17;
 use constant FILESYSTEM => 'fuse.csvfs';
 
 # The VMs whose handoff this process has asked for, until it deactivates their disks.
@@ -254,10 +254,15 @@ sub rename_snapshot {
 
 # ---- raw disks ----
 
+# Version 17 of the API has split the type "images".
+sub is_disk {
+    my ($class, $volname) = @_;
+    return scalar(($class->parse_volname($volname))[0] =~ /^(?:images|vm-vol|vm-state|ct-vol)\z/);
+}
+
 sub is_raw {
     my ($class, $volname) = @_;
-    my ($vtype, $format) = ($class->parse_volname($volname))[0, 6];
-    return $vtype eq 'images' && $format eq 'raw';
+    return $class->is_disk($volname) && ($class->parse_volname($volname))[6] eq 'raw';
 }
 
 # On a volume without clones, a raw disk is treated as on a directory storage.
@@ -399,7 +404,7 @@ sub clone_image {
 sub free_image {
     my ($class, $storeid, $scfg, $volname, @rest) = @_;
     my $path = $class->filesystem_path($scfg, $volname);
-    wait_until_closed($path, "remove '$volname'") if ($class->parse_volname($volname))[0] eq 'images' && -f $path;
+    wait_until_closed($path, "remove '$volname'") if $class->is_disk($volname) && -f $path;
     my $result = $class->SUPER::free_image($storeid, $scfg, $volname, @rest);
     if (-d snapshot_folder($path)) {
         remove_tree(snapshot_folder($path));
