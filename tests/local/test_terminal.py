@@ -53,6 +53,16 @@ def test_every_command_has_help_with_an_example():
     assert "\n  volume grow " in adm("volume", code=2).stdout and "node list" not in adm("volume", "-h").stdout
 
 
+def test_a_terminal_gets_the_daily_commands_and_a_pipe_gets_all():
+    brief, whole = on_terminal("--help"), adm("--help").stdout
+    listed = [line for line in brief.splitlines() if line.startswith("  ")]
+    assert len(listed) == 15 and set(listed) < set(whole.splitlines()) and listed[0].startswith("  status ")
+    assert len(brief.splitlines()) < 24 and "'csvadm help all'" in brief and brief == on_terminal("help")
+    assert whole == on_terminal("help", "all") == on_terminal("--help", "all") == adm("help").stdout
+    assert on_terminal("help", "volume") == adm("help", "volume").stdout
+    assert "unknown command 'all'" in adm("all", code=2).stderr
+
+
 def test_every_program_tells_its_version(tmp_path):
     for name in ("mkfs", "fsck", "mount", "umount.fuse"):
         (tmp_path / f"{name}.csvfs").symlink_to(BIN / "csvadm")

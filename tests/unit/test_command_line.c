@@ -100,7 +100,7 @@ static void test_lines(void **state)
 		{ "vol info x", "unknown command 'vol'; did you mean csvadm volume info?" },
 		{ "drain", "unknown command 'drain'; did you mean csvadm node drain?" },
 		{ "list nodes", "unknown command 'list'; did you mean csvadm node list?" },
-		{ "frobnicate", "unknown command 'frobnicate'; see csvadm --help" },
+		{ "frobnicate", "unknown command 'frobnicate'; see csvadm help all" },
 		{ "status --jsno", "unknown option --jsno; did you mean --json?" },
 		{ "migrate a -to b", "unknown option -to; did you mean --to?" },
 		{ "migrate a --d", "option --d is ambiguous; see csvadm migrate --help" },

@@ -45,7 +45,7 @@ static enum csv_err help(struct csv_call *c, const struct csv_line *line)
 	else if (c->json && !*line->noun)
 		c->result = csv_help_json();
 	else
-		csv_help_list(line->noun);
+		csv_help_list(line->noun, line->all);
 	c->exit_code = line->help ? 0 : csv_err_exit(CSV_USAGE);
 	return CSV_OK;
 }

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "tools/csvadm/cli/parse.h"
 
@@ -19,6 +20,13 @@ static const struct {
 	{ "LUN", "A block device, a file, or iscsi://HOST[:PORT][,HOST2]/IQN/LUN[?chap=NAME]." },
 	{ "SIZE",
 	  "Bytes, or a size such as 512M, 10GiB or 1.5T. All units are binary, so 2G, 2GB and 2GiB are equal." },
+};
+
+/* The commands of the short overview, in the order in which it shows them. */
+static const char *const daily[] = {
+	"status",    "doctor",	   "top",	 "vm list",	 "vm create",
+	"vm start",  "vm stop",	   "vm console", "migrate",	 "vm checkpoint",
+	"vm backup", "vm restore", "node drain", "node undrain", "volume usage",
 };
 
 /* Prints words from `column` on, and continues long lines at `indent`. */
@@ -126,15 +134,32 @@ static void print_commands(const char *noun, const char *heading)
 	}
 }
 
-void csv_help_list(const char *noun)
+static void print_daily_commands(void)
+{
+	puts("\nDaily commands:");
+	for (size_t i = 0; i < sizeof(daily) / sizeof(daily[0]); i++)
+		csv_command_each(cmd)
+			if (!strcmp(cmd->name, daily[i]))
+				print_item(cmd->name, cmd->summary, SUMMARY_COLUMN);
+}
+
+void csv_help_list(const char *noun, bool all)
 {
 	const char *space = *noun ? " " : "";
+	/* A script may search the help for a command, so a pipe gets all of them. */
+	bool brief = !*noun && !all && isatty(STDOUT_FILENO);
 
 	printf("usage: csvadm %s%sCOMMAND [ARGUMENT]... [OPTION]...\n", noun, space);
-	print_commands(noun, "Commands");
-	if (!*noun)
+	if (brief)
+		print_daily_commands();
+	else
+		print_commands(noun, "Commands");
+	if (!*noun && !brief)
 		print_options("Options of every command", csv_global_options);
-	printf("\nRun 'csvadm %s%sCOMMAND --help' for a command's options and an example.\n", noun, space);
+	putchar('\n');
+	if (brief)
+		puts("Run 'csvadm help all' for all commands, and for options such as --json.");
+	printf("Run 'csvadm %s%sCOMMAND --help' for a command's options and an example.\n", noun, space);
 	puts("See csvadm(8) for the exit codes and the JSON keys.");
 }
 
@@ -159,7 +184,7 @@ void csv_help_command(const struct csv_command *cmd)
 		printf("  %.*s\n", len, line);
 		line += len + (line[len] != 0);
 	}
-	puts("\nRun 'csvadm --help' for the options of every command, such as --json.");
+	puts("\nRun 'csvadm help all' for the options of every command, such as --json.");
 }
 
 static json_t *options_json(const struct csv_option *list)

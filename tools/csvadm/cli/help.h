@@ -7,8 +7,11 @@
 
 #include "tools/csvadm/commands.h"
 
-/* Lists all commands, or those of one noun ("volume") if `noun` is not empty. */
-void csv_help_list(const char *noun);
+/*
+ * Lists the commands of one noun ("volume"). If `noun` is empty it lists all commands, but on a terminal only the daily
+ * ones unless `all` is set.
+ */
+void csv_help_list(const char *noun, bool all);
 void csv_help_command(const struct csv_command *cmd);
 /* The whole table, from which man/generate writes the man page. The caller drops it. */
 json_t *csv_help_json(void);

@@ -283,7 +283,7 @@ static bool nearest_first_word(const char *word, char best[CSV_COMMAND_NAME_MAX]
 static enum csv_err unknown_command(struct csv_call *c, const struct reading *r)
 {
 	const char *first = r->plain[0], *second = r->nplain > 1 ? r->plain[1] : "", *meant;
-	char word[CSV_COMMAND_NAME_MAX], hint[120] = "see csvadm --help";
+	char word[CSV_COMMAND_NAME_MAX], hint[120] = "see csvadm help all";
 	bool noun = is_noun(first);
 
 	if (noun) {
@@ -390,6 +390,9 @@ static enum csv_err report_mistake(struct csv_call *c, const struct reading *r)
 
 static enum csv_err without_command(struct csv_call *c, const struct reading *r, struct csv_line *line)
 {
+	line->all = line->help && r->nplain == 1 && !strcmp(r->plain[0], "all");
+	if (line->all)
+		return CSV_OK;
 	if (r->nplain && (r->nplain > 1 || !is_noun(r->plain[0])))
 		return unknown_command(c, r);
 	if (r->nplain)

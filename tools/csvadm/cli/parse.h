@@ -8,6 +8,7 @@
 /* What a command line asks for, besides what csv_parse() puts into the call. */
 struct csv_line {
 	bool help, version;
+	bool all;                        /* the line is "help all" */
 	char noun[CSV_COMMAND_NAME_MAX]; /* the line names a group of commands, such as "volume", but none of them */
 	char *lists[CSV_OPTIONS_MAX];    /* the joined values of CSV_OPTION_LIST options */
 	struct csv_given *given;         /* the memory of c->given */
