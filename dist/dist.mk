@@ -52,7 +52,7 @@ ifneq ($(SYSTEMD_LINKS),)
 	install -d $(addprefix $(DESTDIR)$(SYSTEMD_LINKS)/,system system-generators)
 	for name in $(SYSTEMD); do ln -sfr $(TOP)/lib/systemd/$$name $(DESTDIR)$(SYSTEMD_LINKS)/$$name || exit; done
 endif
-	install -D -m 644 -t $(TOP)/share/doc/csvfs docs/*.md docs/speed.svg
+	install -D -m 644 -t $(TOP)/share/doc/csvfs docs/*.md docs/*.svg
 	install -D -m 644 -t $(TOP)/share/doc/csvfs/internals docs/internals/*.md
 	install -D -m 644 -t $(TOP)/share/doc/csvfs/examples dist/prometheus/csvfs.rules.yml
 	for name in $(SETTINGS); do [ -e $(SITE)/$$name ] || install -m 644 dist/$$name $(SITE) || exit; done

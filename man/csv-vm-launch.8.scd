@@ -33,7 +33,25 @@ disk is unchanged. It does not declare an outdated file current.
 keeps those files on every node. csvadm and an upgrade of the package run it when that is needed. The command skips
 the volumes whose mount points are given, and prints the files as JSON.
 
+# HOOKS
+
 @include docs/INTEGRATION.md The hooks
+
+*vm-launch* has the exit codes 0 to 4 of *vm start*, and prints a JSON object with *schema*, *pid*, *qmp*, *serial* and
+*incoming*. INCOMING-URI makes QEMU wait for a migration. It is *tcp:ADDRESS:PORT*, where port 0 picks a free one, or
+*defer*. It exits with 10 if such a VM loses the process of a direct disk during its start. csvlockd ends the hook after
+30 s. It sets *CSV\_DEFINITION\_SHA256* to the hash that the definition must have, and *CSV\_INCOMING\_FILE* to a file
+into which the hook writes QEMU's pid and start time.
+
+A hook that starts QEMU itself must give it *PATH@raw* for a VHD or VHDX.
+
+With TLS, *incoming* in the hook's output must be *tls:ADDRESS:PORT*, or csvlockd refuses the migration. *csv-vm-launch*
+takes care of that. A hook that starts QEMU itself runs *csv-vm-exec --tls-dir NAME*, which prints the directory for
+QEMU's *tls-creds-psk*, or nothing if TLS is off. Only root can reach that directory.
+
+*vm-migrate* may take as long as it needs. If it fails, its last line of output is reported as the reason and the next
+node is tried. On SIGINT it must cancel the migration, and it is killed 10 s later. The place of a VM's disks decides
+whether it has moved, and not the hook's exit code.
 
 # SEE ALSO
 

@@ -31,4 +31,4 @@ is closed.
 
 # SEE ALSO
 
-*csvadm*(8), *csvlockd*(8), *mount.csvfs*(8), *mkfs.csvfs*(8), *fsck.csvfs*(8), and BOOT.md in /usr/share/doc/csvfs
+*csvadm*(8), *csvlockd*(8), *mount.csvfs*(8), *mkfs.csvfs*(8), *fsck.csvfs*(8), and NODES.md in /usr/share/doc/csvfs

@@ -15,8 +15,20 @@ the cluster locks, has failed nodes fenced and recovered, and coordinates the ha
 
 You can restart csvlockd while volumes are mounted. They reconnect and keep their locks.
 
-@include docs/COMMANDS.md csvlockd
+# OPTIONS
+
+*\--foreground*
+	Do not go into the background
+
+*\--config FILE*
+	Read this file instead of */etc/csvfs/csvfs.conf*
+
+*\--log FILE*
+	Append the log to this file instead of standard error
+
+*\--debug*
+	Log every step
 
 # SEE ALSO
 
-*csvadm*(8), *csvfs*(8), *csvfs.conf*(5), *corosync*(8), and BOOT.md in /usr/share/doc/csvfs
+*csvadm*(8), *csvfs*(8), *csvfs.conf*(5), *corosync*(8), and NODES.md in /usr/share/doc/csvfs

@@ -11,7 +11,9 @@ fsck.csvfs - check or repair a csvfs volume
 
 fsck.csvfs runs *csvadm check*, and has the exit codes of *fsck*(8).
 
-@include docs/COMMANDS.md fsck(8)
+- *fsck.csvfs* only checks by default, and with *\-n*, *\-f* or *\-v*. It repairs with *\-y*, *\-a* or *\-p*. *\-a* and
+  *\-p* skip a volume that its cluster is using. *\-C FD* reports progress, and *\-r* is refused.
+- fsck(8) does not accept a URL. Give it the mount point from fstab, or call *fsck.csvfs* directly.
 
 # OPTIONS
 

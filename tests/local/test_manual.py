@@ -67,6 +67,27 @@ def test_every_link_of_the_manual_has_a_target():
     assert broken == []
 
 
+def test_the_index_names_every_page():
+    """A page without a title only points to the page that has replaced it."""
+    for folder, index in (("docs", "README.md"), ("docs/internals", "DESIGN.md")):
+        pages = {page.name for page in (ROOT / folder).glob("*.md") if anchors(page)}
+        assert pages - set(re.findall(r"\]\(([\w-]+\.md)", (ROOT / folder / index).read_text())) == {index}
+
+
+def test_the_chart_shows_the_recorded_figures():
+    """After a change of the table, run tests/bench/speed/chart.py >docs/speed.svg"""
+    assert (ROOT / "docs/speed.svg").read_text() == output(ROOT / "tests/bench/speed/chart.py")
+
+
+@pytest.mark.parametrize("name", ["VMS.md", "LIBVIRT.md"])
+def test_the_listed_refusals_are_real_messages(name):
+    sources = "".join(path.read_text() for path in ROOT.glob("vm/*/*.py"))
+    joined = re.sub(r'"\n\s*f?"', "", sources)
+    table = (ROOT / "docs" / name).read_text().partition("| Message | Cause | Remedy |")[2].partition("\n\n")[0]
+    quoted = re.findall(r"^\| `(.*?)` \|", table, re.M)
+    assert len(quoted) > 3 and [message for message in quoted if message not in joined] == []
+
+
 def test_each_attribute_is_named_once_and_is_in_the_format():
     names = re.findall(r'^#define .* "(.*)"', (ROOT / "include/csv/attributes.h").read_text(), re.M)
     page = (ROOT / "docs/internals/FORMAT.md").read_text()

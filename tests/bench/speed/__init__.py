@@ -12,6 +12,7 @@ virtio      has the rows that go through QEMU's virtio-blk device
 scales      has the rows of `make bench-growth`
 runner      lets the cases of a row take turns, and computes the statistics
 report      writes the table and the plot
+chart       draws the plot, also from the figures in the manual
 
 The rows, their storage, and what they are compared with:
 

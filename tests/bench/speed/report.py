@@ -11,14 +11,15 @@ from typing import Any
 from harness import shell
 from harness.instance import ROOT
 
-from .candidates import RELEASE, THIS
+from . import chart
+from .candidates import THIS
+from .virtio import DIRECT, LOADS, TUNED
 
 HEADINGS = {"rate": "per second", "reader_rate": "reader, MiB/s", "mean_us": "µs each", "cpu_us": "CPU µs",
             "server_cpu_us": "of it servers", "peak_mib": "peak MiB", "messages": "messages", "p99_us": "p99 µs",
             "max_us": "longest µs", "seconds": "seconds", "ms": "ms each", "pause_ms": "silent, ms",
             "step_ms": "step, ms", "step_p99_ms": "p99 of the step, ms", "journal_ms": "of it journal",
             "waiting": "waiting, %"}
-COLORS = {RELEASE: "#999999", THIS: "#0072b2"}
 
 
 def describe_run() -> dict[str, Any]:
@@ -55,33 +56,11 @@ def table(row: dict[str, Any], shown: Sequence[str]) -> str:
 
 
 def plot(rows: Sequence[dict[str, Any]], path: Path) -> None:
-    """Draws each build's ratio to the first case that it is compared with."""
-    labels: dict[str, int] = {}
-    points: dict[str, list[str]] = {RELEASE: [], THIS: [], "goal": []}
-    for row in rows:
-        for case in (case for case in row["cases"] if case["candidate"] in COLORS):
-            for ratio in (ratio for ratio in case["ratios"] if ratio["versus"] == case["ratios"][0]["versus"]):
-                parts = [row["title"], case["variant"], "reader" if ratio["metric"] == "reader_rate" else ""]
-                reference = ratio["versus"].removeprefix(f"{case['candidate']}, ")
-                line = labels.setdefault(f"{', '.join(filter(None, parts))} / {reference}", len(labels))
-                shift = 0.15 if case["candidate"] == THIS else -0.15
-                points[case["candidate"]].append(f"{ratio['median']} {line + shift} {ratio['min']} {ratio['max']}")
-                if row["goal"] and case["candidate"] == THIS:
-                    points["goal"].append(f"{row['goal']} {line}")
-    styles = {name: f"with xerrorbars pointtype 7 pointsize 0.6 linecolor '{color}'" for name, color in COLORS.items()}
-    styles["goal"] = "with points pointtype 2 linecolor '#d55e00'"
-    drawn = [name for name in points if points[name]]
-    if not drawn:
-        return
-    values = [1.0, *(float(word) for name in drawn for point in points[name]
-                     for column, word in enumerate(point.split()) if column != 1)]
-    script = [f"set terminal svg size 1200,{130 + 26 * len(labels)} font 'sans-serif,12' noenhanced background 'white'",
-              "set lmargin at screen 0.53",
-              "set logscale x 2", f"set xrange [{min(values) / 1.5}:{max(values) * 1.5}]", "set format x '%.3g'",
-              f"set yrange [{len(labels) - 0.4}:-0.6]", "set grid", "set key above",
-              "set xlabel 'Speed relative to the reference (median and range)'",
-              "set arrow from 1, graph 0 to 1, graph 1 nohead",
-              "set ytics scale 0 (" + ", ".join(f'"{text.replace("%", "%%")}" {n}' for text, n in labels.items()) + ")",
-              "plot " + ", ".join(f"'-' title '{name}' {styles[name]}" for name in drawn),
-              *(line for name in drawn for line in [*points[name], "e"])]
-    path.write_text(shell.run(["gnuplot"], input="\n".join(script) + "\n").stdout)
+    """Draws the chart of the manual for this run. It draws nothing if the run has none of the chart's rows."""
+    loads = {f"guest-{name}": title for name, title, *_ in LOADS}
+    ratios = {}
+    for row in (row for row in rows if row["name"] in loads):
+        ours = {case["variant"]: case["ratios"][0]["median"] for case in row["cases"] if case["candidate"] == THIS}
+        ratios[loads[row["name"]]] = ours[TUNED], ours[DIRECT]
+    if ratios:
+        path.write_text(chart.svg(ratios), encoding="utf-8")

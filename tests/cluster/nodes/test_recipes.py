@@ -32,7 +32,7 @@ MARK = "trusted.csvfs.replaced"
 
 # What the package and INSTALL.md's "What you need" provide. /etc, /usr/sbin, /var/lib and /run are the node's own.
 PREPARE = f"""
-ln -sf {BIN}/csvadm {BIN}/csv-ha-domain /usr/sbin
+ln -sf {BIN}/csvadm {BIN}/csv-ha-domain {BIN}/csv-vm-launch /usr/sbin
 for name in mount mount.fuse umount.fuse; do ln -sf {BIN}/csvadm /usr/sbin/$name.csvfs; done
 install -d -m 700 /etc/csvfs/chap
 install -D -m 755 -t /etc/csvfs/hooks {ROOT}/migrate/hook/vm-launch {ROOT}/migrate/hook/vm-migrate
@@ -158,8 +158,7 @@ def test_vms(site, folder):
     n1, n2, _ = site.nodes
     definition = f"{VMS}/web1/web1.ini"
     with Reader(site, "VMS.md", folder) as page:
-        page.type(n1, f"truncate -s 1M {MOUNT_POINT}/debian.iso; mkdir {MOUNT_POINT}/templates {MOUNT_POINT}/web1\n"
-                      f"csvadm vhd convert echo.raw {MOUNT_POINT}/templates/debian.vhdx --type dynamic")
+        page.type(n1, f"truncate -s 1M {MOUNT_POINT}/debian.iso; mkdir {MOUNT_POINT}/web1")
         page.until("vm stop")
         assert running(site) == {"web1": "n2"}
         page.only("vm stop")
@@ -198,7 +197,8 @@ def test_vms(site, folder):
 def test_vhd(site, folder):
     n1 = site.nodes[0]
     with Reader(site, "VHD.md", folder) as page:
-        page.type(n1, f"mkdir {MOUNT_POINT}/web1; "
+        page.type(n1, f"mkdir {MOUNT_POINT}/web1 {MOUNT_POINT}/templates\n"
+                      f"csvadm vhd convert echo.raw {MOUNT_POINT}/templates/debian.vhdx --type dynamic\n"
                       f"csvadm vhd convert echo.raw {MOUNT_POINT}/web1/web1.vhdx --type dynamic\n"
                       f"csvadm vhd create {MOUNT_POINT}/web1/web1_5A1C.avhdx --parent {MOUNT_POINT}/web1/web1.vhdx\n"
                       f"csvadm vhd create {MOUNT_POINT}/data.vhdx --size 1M --type dynamic")
@@ -226,9 +226,10 @@ def test_checkpoints(site, folder):
             for name in debian win1 win1-data; do csvadm vhd convert {folder}/echo.raw $name.vhdx --type dynamic; done
             csvadm vm checkpoint create win1 nightly --disk win1.vhdx --disk win1-data.vhdx
             echo later | dd of=win1.vhdx@raw conv=notrunc
+            cp {folder}/echo.raw template.raw
             csvadm vm create web1 --template debian.vhdx --memory 32M --accel tcg
             csvadm vm start web1""")
-    for copy in ("/run/backup/web1.qcow2", f"{MOUNT_POINT}/win1.vhdx@raw"):
+    for copy in ("/run/backup/web1.qcow2", f"{MOUNT_POINT}/win1.vhdx@raw", f"{MOUNT_POINT}/db.raw"):
         same_disks(n1, folder / "debian.qcow2", copy)
 
 
@@ -251,13 +252,6 @@ def test_libvirt(site, folder):
         page.through("snapshot-create-as")
         assert running(site) == {"web1": "n2"} and "web1.snap1" in hosts[1].virsh("domblklist", "web1").stdout
         hosts[0].virsh("undefine", "web1")
-
-
-def test_clones(site, folder):
-    n1 = site.nodes[0]
-    with Reader(site, "CLONES.md", folder) as page:
-        page.type(n1, f"cp echo.raw {MOUNT_POINT}/template.raw")
-    same_disks(n1, folder / "debian.qcow2", f"{MOUNT_POINT}/db.raw")
 
 
 def test_qemus_own_backup(site, folder):

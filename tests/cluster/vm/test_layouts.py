@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""The file layouts of the platforms of docs/PLATFORMS.md. Each VM runs, migrates and loses no record."""
+"""The file layouts of the platforms of docs/INTEGRATION.md. Each VM runs, migrates and loses no record."""
 import contextlib
 import os
 

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""What must be true of a node: the claims of docs/BOOT.md."""
+"""What must be true of a node: the claims of docs/NODES.md."""
 import json
 import re
 
