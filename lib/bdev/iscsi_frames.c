@@ -6,8 +6,6 @@
  * first large frame.  The test must not write, because the session has no key yet.  So it sends many pings with data in
  * one piece, and then a large read.  TCP delivers in order, so the read's answer proves both directions.
  */
-#include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <sys/socket.h>
 
 #include "lib/bdev/iscsi_impl.h"
@@ -17,11 +15,6 @@
 
 static void ignore_echo(struct iscsi_context *ctx, int status, void *data, void *arg)
 {
-}
-
-static void set_cork(struct iscsi_dev *d, int on)
-{
-	(void)setsockopt(iscsi_get_fd(d->ctx), IPPROTO_TCP, TCP_CORK, &on, sizeof(on));
 }
 
 /* An orderly close would wait behind the frames that do not pass, and the target would keep the session. */
@@ -38,11 +31,9 @@ enum iscsi_frames csv_iscsi_test_frames(struct iscsi_dev *d)
 
 	d->fell_silent = false;
 	set_abort_on_close(d, 1);
-	set_cork(d, 1);
 	for (unsigned sent = 0; sent < TEST_BYTES; sent += PING_BYTES)
 		(void)iscsi_nop_out_async(d->ctx, ignore_echo, data, PING_BYTES, NULL);
-	csv_iscsi_pump(d, 0);
-	set_cork(d, 0);
+	csv_iscsi_pump(d, 0); /* it joins the pings into full frames */
 	if (csv_iscsi_read(d, 0, data, sizeof(data)) == CSV_UNREACH)
 		return d->fell_silent ? ISCSI_FRAMES_DROPPED : ISCSI_FRAMES_UNKNOWN;
 	set_abort_on_close(d, 0);

@@ -2,10 +2,10 @@
 /*
  * Moves requests to the socket and answers back, and keeps the session's clock.
  *
- * The session's thread holds d->session except while it sleeps in poll().  A thread that submits a request meanwhile
- * takes that lock and sends the command itself, which saves a wake-up.  It goes through the same gate as the session's
- * thread (F2), and never reads from the socket.  In every other case the request goes to `incoming`, where the
- * session's thread takes it before it sleeps again.
+ * The session's thread holds d->session except while it sleeps in poll().  A thread that submits a request to a nearly
+ * idle session takes that lock and sends the command itself, which saves a wake-up.  It goes through the same gate as
+ * the session's thread (F2), and never reads from the socket.  In every other case the request goes to `incoming`,
+ * where the session's thread takes it before it sleeps again.  So the requests of a busy session share packets.
  */
 #include <errno.h>
 #include <netinet/in.h>
@@ -16,6 +16,8 @@
 #include <unistd.h>
 
 #include "lib/bdev/iscsi_impl.h"
+
+#define DIRECT_DEPTH 2u /* with so many commands under way, only the session's thread sends */
 
 /* ---- the clock ---- */
 
@@ -102,15 +104,10 @@ static bool has_output(const struct iscsi_dev *d)
 	return d->up && has_socket(d) && (iscsi_which_events(d->ctx) & POLLOUT);
 }
 
-/*
- * A target may hold back the rest of its answers until the last packet is acknowledged, and the kernel delays that by
- * 40 ms in the hope of sending it along with data.  The setting lasts only until the kernel changes its mind.
- */
-static void acknowledge(struct iscsi_dev *d)
+static void set_tcp(struct iscsi_dev *d, int option, int value)
 {
-	int yes = 1;
-
-	(void)setsockopt(iscsi_get_fd(d->ctx), IPPROTO_TCP, TCP_QUICKACK, &yes, sizeof(yes));
+	if (has_socket(d))
+		(void)setsockopt(iscsi_get_fd(d->ctx), IPPROTO_TCP, option, &value, sizeof(value));
 }
 
 /*
@@ -124,15 +121,30 @@ static void service(struct iscsi_dev *d, int revents)
 		csv_iscsi_note_lost(d, "connection to the target lost");
 	else if (d->up && !iscsi_is_logged_in(d->ctx))
 		csv_iscsi_note_lost(d, "the target asked for a logout");
-	else if (revents & POLLIN)
-		acknowledge(d);
 }
 
-/* Sends what libiscsi has queued, as far as the socket takes it. */
+/*
+ * Sends what libiscsi has queued, as far as the socket takes it.  libiscsi writes each header and each payload by
+ * itself, and a packet costs far more than a system call, so the kernel is told to join them.
+ */
 static void transmit(struct iscsi_dev *d)
 {
-	if (has_output(d))
-		service(d, POLLOUT);
+	if (!has_output(d))
+		return;
+	set_tcp(d, TCP_CORK, 1);
+	service(d, POLLOUT);
+	set_tcp(d, TCP_CORK, 0);
+}
+
+/*
+ * A target may hold back the rest of its answers until the last packet is acknowledged, and the kernel delays that by
+ * 40 ms in the hope of sending it along with data.  This costs a packet only if no command has carried the
+ * acknowledgement.  The setting lasts only until the kernel changes its mind.
+ */
+static void acknowledge(struct iscsi_dev *d)
+{
+	if (has_socket(d) && iscsi_queue_length(d->ctx))
+		set_tcp(d, TCP_QUICKACK, 1);
 }
 
 /* ---- other threads ---- */
@@ -169,14 +181,15 @@ static bool send_directly(struct iscsi_dev *d, struct iscsi_req *req)
 {
 	enum csv_io_op op = req->io->op;
 
-	if (!csv_iscsi_may_issue(d) || !csv_list_empty(&d->queue) || !csv_list_empty(&d->retry) || has_output(d))
+	if (d->ninflight >= DIRECT_DEPTH || !csv_iscsi_may_issue(d) || !csv_list_empty(&d->queue) ||
+	    !csv_list_empty(&d->retry) || has_output(d))
 		return false;
 	csv_list_push_back(&d->queue, &req->link);
 	csv_iscsi_issue(d);
-	if (op == CSV_IO_READ || op == CSV_IO_FLUSH)
-		transmit(d);
-	else
+	if (op == CSV_IO_WRITE || op == CSV_IO_DISCARD)
 		transmit_without_signal(d);
+	else if (has_output(d))
+		service(d, POLLOUT); /* one header */
 	if (d->lost || d->confirm || has_output(d))
 		csv_iscsi_wake(d);
 	return true;
@@ -269,6 +282,8 @@ void csv_iscsi_pump(struct iscsi_dev *d, unsigned ms)
 	take_incoming(d);
 	csv_iscsi_issue(d);
 	transmit(d);
+	if (revents & POLLIN)
+		acknowledge(d);
 }
 
 void csv_iscsi_rest(struct iscsi_dev *d, unsigned ms)
