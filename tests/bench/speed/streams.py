@@ -22,6 +22,7 @@ from .virtio import DAEMON, DIRECT, Load, drive, machine
 
 BUDGET_MIB = min(1024, max(96, os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // 32 // MIB))
 STREAM = Load("write", MIB, 4, at_least=4 * BUDGET_MIB)
+FLUSHED_STREAM = replace(STREAM, unflushed=UNFLUSHED)
 NO_COPIES, NONVOLATILE = "no copies", "write_cache=nonvolatile"
 FLUSH_S, NEIGHBOUR_S = 0.1, 5
 
@@ -42,24 +43,28 @@ def local_mounts(stage: Stage) -> list[tuple[Candidate, str]]:
 def alone(stage: Stage) -> Iterator[Case]:
     plain = stage.bed[FILE]
     yield Case(FILE, DAEMON, partial(stream, stage, plain, stage.image(plain), DAEMON))
-    yield Case(FILE, FLUSHING, partial(stream, stage, plain, stage.image(plain), DAEMON,
-                                       replace(STREAM, unflushed=UNFLUSHED)), [f"{FILE}, {DAEMON}"])
+    yield Case(FILE, FLUSHING, partial(stream, stage, plain, stage.image(plain), DAEMON, FLUSHED_STREAM),
+               [f"{FILE}, {DAEMON}"])
     for each, variant in local_mounts(stage):
         yield Case(each.name, variant, partial(stream, stage, each, stage.image(each), DIRECT),
-                   [f"{FILE}, {DAEMON}", *([] if variant else [f"{THIS}, {NO_COPIES}"])])
+                   [f"{FILE}, {DAEMON}", *([] if variant else [f"{THIS}, {NO_COPIES}", f"{FILE}, {FLUSHING}"])])
 
 
 def neighbour(stage: Stage) -> Iterator[Case]:
-    def sample(light: Path, busy: Path) -> Sample:
+    """The guest that flushes by itself on a mount without copies shows what the disk's flushes cost any filesystem."""
+    def sample(light: Path, busy: Path, its_load: Load) -> Sample:
         with machine(light, DIRECT) as one, machine(busy, DIRECT) as other, ThreadPoolExecutor() as pool:
             ours, theirs = pool.map(lambda guest, load: drive(*guest, load, stage.size, NEIGHBOUR_S),
-                                    (one, other), (Load("write", BLOCK, 1), STREAM))
+                                    (one, other), (Load("write", BLOCK, 1), its_load))
         sync(busy)
         return {**ours.more, "rate": theirs.rate}
 
     for each, variant in local_mounts(stage):
-        yield Case(each.name, variant, partial(sample, stage.image(each), stage.image(each)),
-                   [] if variant else [f"{THIS}, {NO_COPIES}"])
+        on_images = partial(sample, stage.image(each), stage.image(each))
+        yield Case(each.name, variant, partial(on_images, STREAM),
+                   [] if variant else [f"{THIS}, {NO_COPIES}", f"{THIS}, {FLUSHING}"])
+        if variant:
+            yield Case(each.name, FLUSHING, partial(on_images, FLUSHED_STREAM), [f"{THIS}, {NO_COPIES}"])
 
 
 def slow_flush(stage: Stage) -> Iterator[Case]:
