@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 from vm import launcher, paths
-from launch import cli, files, qemu
+from launch import cli, files, process, qemu
 from launch.definition import Nic, load
 from launch.errors import LaunchError
 from launch.identity import Identity
@@ -354,3 +354,13 @@ def test_answer_for_a_plugin(volume, node):
             for disk in json.loads(os.fsdecode(done.stdout))["disks"]] == [
         [(str(volume / "top.qcow2"), "qcow2", None, 0), (str(volume / base), "raw", None, 4096)],
         [(str(volume / "d.vhd"), "vhd", None, 1 << 20)]]
+
+
+@pytest.mark.parametrize("node_options, named", [
+    ({"node-name": "file0", "filename": '/csv/a"}: b.raw'}, '/csv/a"}: b.raw'), ({"node-name": "disk0"}, "disk0")])
+def test_a_failure_of_qemu_names_the_disk_and_not_its_options(tmp_path, node_options, named):
+    """QEMU repeats the whole option, which would push the cause out of csvadm's message."""
+    option = json.dumps({"driver": "file", **node_options, "cache": {"direct": True}})
+    (tmp_path / "err").write_text(f"qemu-system-x86_64: -blockdev {option}: Image is corrupt\n")
+    failure = process.qemu_failure(subprocess.CompletedProcess([], 1), tmp_path / "err")
+    assert str(failure) == f"QEMU ended with 1: {named!a}: Image is corrupt"

@@ -3,6 +3,7 @@
 import contextlib
 import errno
 import fcntl
+import json
 import os
 import re
 import socket
@@ -190,10 +191,20 @@ def note_process(pid: int, node: Node) -> None:
     note.with_suffix(".new").rename(note)
 
 
+def shorten(line: str) -> str:
+    """A message of QEMU without the program's name, and with a block node's file or name in place of its options."""
+    line = re.sub(r"^\S*qemu\S*: ", "", line)
+    if line.startswith("-blockdev {"):
+        with contextlib.suppress(ValueError, KeyError):
+            options, end = json.JSONDecoder().raw_decode(line, line.index("{"))
+            return f"{options.get('filename') or options['node-name']!a}{line[end:]}"
+    return line
+
+
 def qemu_failure(process: Process, error_path: Path) -> LaunchError:
     """Why QEMU has ended, as one line; an image that another VM holds has an exit status of its own."""
     lines = error_path.read_text(errors="replace").splitlines()
-    told = [re.sub(r"^\S*qemu\S*: ", "", line) for line in lines if "warning:" not in line]
+    told = [shorten(line) for line in lines if "warning:" not in line]
     in_use = [line for line in told if IN_USE.search(line)]
     text = "; ".join(in_use[:1] or told[-3:]) or "no message"
     return LaunchError(f"QEMU ended with {process.returncode}: {text}", BUSY if in_use else FAILED)
