@@ -10,6 +10,7 @@ import select
 import signal
 import socket
 import struct
+import subprocess
 
 import pytest
 
@@ -91,6 +92,24 @@ def test_pages_that_a_migration_only_reads_are_given_back(mnt):
                 memory[place] = written[place] = rng.randrange(1, 256)
         wait_until("the memory to shrink", lambda: os.fstat(file.fileno()).st_blocks * 512 < size // 4)
         assert all(memory[place] == byte for place, byte in written.items()) and guest.read(0, PAGE) == bytes(PAGE)
+
+
+def test_pages_that_count_but_are_not_resident_cause_no_endless_scan(mnt, tmp_path):
+    """Such pages are in swap, or here come from fallocate. Each period has an fstat, and only a scan has an lseek."""
+    trace = tmp_path / "trace"
+    trace.touch()
+    with memory_file(MEMORY) as file, memory_file(PAGE) as log, Frontend(make_disks(mnt)[0]) as guest:
+        os.posix_fallocate(file.fileno(), 0, MEMORY)
+        with mmap.mmap(file.fileno(), MEMORY):
+            guest.start_log(log)
+            wait_until("the first look", lambda: len(mappings(guest.process.pid)) == 2)
+            with subprocess.Popen(["strace", "-qqf", "-o", trace, "-e", "trace=lseek,%fstat", "-p",
+                                   str(guest.process.pid)]) as tracer:
+                try:
+                    wait_until("some periods", lambda: trace.read_text().count("fstat") > 40)
+                finally:
+                    tracer.terminate()
+    assert trace.read_text().count("SEEK_DATA") < 10
 
 
 @contextlib.contextmanager

@@ -38,7 +38,7 @@ struct guest_file {
 	size_t pages;
 	unsigned char *at;   /* our mapping, which is only for mincore() */
 	unsigned char *seen; /* a bit for each page that was resident and has stayed */
-	blkcnt_t blocks;     /* after the last pass */
+	blkcnt_t blocks;     /* at the start of the last pass, less those that it has dropped */
 };
 
 struct work {
@@ -141,21 +141,20 @@ static void pass(struct work *w, struct guest_file *f, bool drops)
 		for (size_t i = 0; i < count; i++)
 			if (before[i] & after[i] & 1)
 				setbit(f->seen, first + i);
+			else if (before[i] & 1)
+				f->blocks -= PAGE / DEV_BSIZE;
 	}
 }
 
-/* What is allocated during a pass counts as growth for the next one. */
+/* What is allocated during a pass counts as growth for the next one.  st_blocks includes the pages in swap. */
 static void pass_if_grown(struct work *w, struct guest_file *f, bool drops)
 {
 	struct stat st;
-	size_t seen = 0;
 
 	if (fstat(f->fd, &st) || (drops && st.st_blocks < f->blocks + GROWTH_MIN / DEV_BSIZE))
 		return;
+	f->blocks = st.st_blocks;
 	pass(w, f, drops);
-	for (size_t i = 0; i < howmany(f->pages, NBBY); i++)
-		seen += (size_t)__builtin_popcount(f->seen[i]);
-	f->blocks = (blkcnt_t)(seen * (PAGE / DEV_BSIZE));
 }
 
 static enum migration migration_now(bool may_end)
