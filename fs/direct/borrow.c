@@ -2,13 +2,12 @@
 #include "fs/direct/borrow.h"
 
 #include <errno.h>
-#include <stdio.h>
-#include <string.h>
 #include <sys/pidfd.h>
 #include <unistd.h>
 
 #include "fs/direct/mapping.h"
 #include "fs/lease/vm.h"
+#include "lib/base/descriptor.h"
 #include "lib/base/try.h"
 
 int borrow_process(uint32_t thread)
@@ -77,13 +76,10 @@ enum csv_err borrow_rings(int process, const struct csv_ioctl_queue *ask,
 	return CSV_OK;
 }
 
-static enum csv_err borrow_kind(int process, int number, const char *wanted, int *fd)
+static enum csv_err borrow_kind(int process, int number, const char *kind, int *fd)
 {
-	char path[32], kind[32] = "";
-
 	TRY(borrow(process, number, fd));
-	snprintf(path, sizeof(path), "/proc/self/fd/%d", *fd);
-	if (readlink(path, kind, sizeof(kind) - 1) > 0 && strcmp(kind, wanted) == 0)
+	if (csv_descriptor_is(*fd, kind))
 		return CSV_OK;
 	close(*fd);
 	*fd = -1;
@@ -92,12 +88,12 @@ static enum csv_err borrow_kind(int process, int number, const char *wanted, int
 
 enum csv_err borrow_eventfd(int process, int number, int *fd)
 {
-	return borrow_kind(process, number, "anon_inode:[eventfd]", fd);
+	return borrow_kind(process, number, CSV_DESCRIPTOR_EVENTFD, fd);
 }
 
 enum csv_err borrow_stop(int process, int number, int *fd)
 {
-	enum csv_err err = borrow_kind(process, number, "anon_inode:[eventpoll]", fd);
+	enum csv_err err = borrow_kind(process, number, CSV_DESCRIPTOR_EPOLL, fd);
 
 	return err == CSV_INVAL ? borrow_eventfd(process, number, fd) : err;
 }

@@ -9,6 +9,7 @@
 #include <sys/vfs.h>
 #include <unistd.h>
 
+#include "lib/base/descriptor.h"
 #include "lib/base/files.h"
 #include "vm/direct/trouble.h"
 
@@ -26,14 +27,6 @@ bool mapping_parse(const char *line, struct qemu_mapping *m)
 	m->offset = strtoull(at + 5, &at, 16);
 	m->name = strchrnul(at, '/');
 	return true;
-}
-
-bool descriptor_is(int fd, const char *kind)
-{
-	char path[32], link[32] = "";
-
-	snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
-	return readlink(path, link, sizeof(link) - 1) > 0 && strncmp(link, kind, strlen(kind)) == 0;
 }
 
 void descriptor_replace(int *place, int fd)
@@ -66,7 +59,7 @@ static bool is_private(pid_t qemu, uint64_t at)
 void memory_add(struct memory *m, const struct qemu_region *is, int fd, pid_t qemu, uint32_t knows)
 {
 	struct statfs fs;
-	bool is_memory = descriptor_is(fd, "/memfd:") && fstatfs(fd, &fs) == 0;
+	bool is_memory = csv_descriptor_is(fd, CSV_DESCRIPTOR_MEMFD) && fstatfs(fd, &fs) == 0;
 	struct region new = { *is, fd, is_memory && fs.f_bsize != getpagesize() };
 
 	memory_remove(m, is->address);

@@ -36,8 +36,6 @@ struct qemu_mapping {
 
 bool mapping_parse(const char *line, struct qemu_mapping *m);
 
-/* Whether the descriptor's link in /proc starts like this.  csvfs must never get a file of its own mount. */
-bool descriptor_is(int fd, const char *kind);
 /* Closes *place unless it is -1. */
 void descriptor_replace(int *place, int fd);
 /* A memory file with these bytes, as CSV_IOC_QUEUE wants its tables. */

@@ -10,6 +10,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "lib/base/descriptor.h"
 #include "vm/direct/queues.h"
 #include "vm/direct/size.h"
 #include "vm/direct/trouble.h"
@@ -24,7 +25,6 @@
 #define NEEDS_REPLY 8u
 #define NO_DESCRIPTOR 0x100u
 #define CONFIG_HAS_CHANGED 2u /* our only message */
-#define EVENTFD "anon_inode:[eventfd]"
 
 #define F_PROTOCOL 30
 enum protocol_feature { P_MQ, P_LOG_SHMFD, P_REPLY_ACK = 3, P_BACKEND_REQ = 5, P_CONFIG = 9, P_MEM_SLOTS = 15 };
@@ -107,9 +107,10 @@ static int take_file(struct message *m, unsigned index)
 	return fd;
 }
 
+/* csvfs must never get a file of its own mount. */
 static int take_only(struct message *m, const char *kind)
 {
-	require(m, m->nfiles == 1 && descriptor_is(m->file[0], kind));
+	require(m, m->nfiles == 1 && csv_descriptor_is(m->file[0], kind));
 	return take_file(m, 0);
 }
 
@@ -151,7 +152,7 @@ static void get_queue_num(struct disk *d, struct message *m)
 
 static void set_channel(struct disk *d, struct message *m)
 {
-	descriptor_replace(&d->channel, take_only(m, "socket:"));
+	descriptor_replace(&d->channel, take_only(m, CSV_DESCRIPTOR_SOCKET));
 }
 
 static void get_config(struct disk *d, struct message *m)
@@ -214,7 +215,7 @@ static void remove_region(struct disk *d, struct message *m)
 
 static void set_log(struct disk *d, struct message *m)
 {
-	descriptor_replace(&d->log.fd, m->log.size ? take_only(m, "/memfd:") : -1);
+	descriptor_replace(&d->log.fd, m->log.size ? take_only(m, CSV_DESCRIPTOR_MEMFD) : -1);
 	d->log.is = (struct qemu_region){ .size = m->log.size, .offset = m->log.offset };
 	reply_number(m, 0);
 }
@@ -255,13 +256,13 @@ static void set_ring_base(struct disk *d, struct message *m)
 
 static void set_kick(struct disk *d, struct message *m)
 {
-	descriptor_replace(&queue_of(d, m, NO_DESCRIPTOR)->kick, take_only(m, EVENTFD));
+	descriptor_replace(&queue_of(d, m, NO_DESCRIPTOR)->kick, take_only(m, CSV_DESCRIPTOR_EVENTFD));
 }
 
 static void set_call(struct disk *d, struct message *m)
 {
 	descriptor_replace(&queue_of(d, m, NO_DESCRIPTOR)->call,
-			   m->ring.index & NO_DESCRIPTOR ? -1 : take_only(m, EVENTFD));
+			   m->ring.index & NO_DESCRIPTOR ? -1 : take_only(m, CSV_DESCRIPTOR_EVENTFD));
 }
 
 /* After a failure, nobody knows which requests are complete.  To repeat one could overwrite newer data. */

@@ -226,7 +226,7 @@ static enum outcome serve(struct disk *d)
 		if (can_run(q))
 			r[count++] = (struct running){ d, q, describe_ring(&d->memory, q), &ask };
 	d->flushed = false;
-	outcome = count ? serve_set(r, count) : STOPPED;
+	outcome = serve_set(r, count);
 	if (outcome == REFUSED)
 		serve_by_threads(r, count, &ask);
 	for (unsigned i = 0; i < count; i++)

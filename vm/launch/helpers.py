@@ -3,7 +3,8 @@
 
 Each process has a file in RUN_DIR/vm/NAME.direct, and holds its flock for as long as it lives. The first line has
 the pid, the number of the process's descriptor of the image, and the disk's name for messages. A second line says why
-the disk has stopped, or could not be flushed. A third has the marks below.
+the disk has stopped, or could not be flushed. A third has the marks below, and "passes" if the disk can go on when
+the cause is removed.
 """
 import contextlib
 import fcntl
@@ -19,7 +20,6 @@ from .node import Node
 END_S = 10.0  # how long the end of a VM waits for a process whose volume does not answer
 FLUSHED = "flushed"  # The disk was flushed and usable when QEMU ended.
 PAUSE, PAUSED = "pause", "paused"  # The guest is to be paused for the problem, or its rings have stopped since.
-PASSES = "passes"  # The disk can go on when the cause is removed.
 VERSION = ".2"  # It ends a record's name, except in release 0.3.0, whose process gives no memory back.
 
 

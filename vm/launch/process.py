@@ -13,7 +13,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from . import channels, containers, direct, helpers, images, owner, shared, stale, tls, watch
+from . import channels, containers, helpers, images, owner, shared, stale, tls, watch
 from .definition import Definition, Disk
 from .errors import BUSY, FAILED, KEPT, LaunchError
 from .files import Entry, File
@@ -161,6 +161,7 @@ def start_qemu(definition: Definition, node: Node, incoming: bool, watch_end: in
 
 def start_direct(definition: Definition, disk: Disk, node: Node, qemu: int,
                  connection: socket.socket) -> subprocess.Popen[str]:
+    from . import direct  # A migration waits for each start, and most VMs have no direct disk.
     return direct.start(definition.name, node, qemu, connection, disk.top.file, direct.Disk(
         f"[{disk.section}]", direct_queues(definition), disk.top.size, disk.top.discards, disk.serial or "",
         disk.sector_size, disk.physical_sector_size), stdout=subprocess.PIPE)
