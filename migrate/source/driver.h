@@ -62,6 +62,9 @@ struct csv_migrate_opts {
 	/* How much memory has been sent, and how much is left, in bytes; twice a second.  NULL: nobody looks. */
 	void (*progress)(void *arg, uint64_t sent, uint64_t left);
 	void *progress_arg;
+	/* A reason why the call will take long.  NULL: nobody is told. */
+	void (*warn)(void *arg, const char *text);
+	void *warn_arg;
 	/* Attached: the disks are looked up at the destination, which can open them now. NULL: nobody waits for that. */
 	void (*prepared)(void *arg, const json_t *handoff);
 	void *prepared_arg;

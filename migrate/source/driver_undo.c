@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /* A migration that does not work out: whose the disks are, where the guest is, and making both true together. */
+#include <limits.h>
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
@@ -99,13 +100,33 @@ static void cancel(struct drive *d, double deadline)
 	}
 }
 
+/*
+ * A QEMU that is stopping its guest waits for the disks, and does not answer while their volume is paused.  It then
+ * waits before the switch-over, and only our cancel lets the guest run again.  So this has no time limit.
+ */
+static void await_cancellable(struct drive *d)
+{
+	if (!d->q || csv_qmp_run(d->q, "query-status", NULL, QMP_MS, NULL, NULL) != CSV_TIMEOUT)
+		return;
+	csv_qmp_cut_migration(d->q);
+	if (d->o->warn)
+		d->o->warn(d->o->warn_arg,
+			   "QEMU does not answer, perhaps because a volume is paused; waiting to cancel "
+			   "the migration, or the guest would stay stopped");
+	csv_qmp_run(d->q, "query-status", NULL, INT_MAX, NULL, NULL);
+}
+
 /* The disks are the guest's here: it is to go on. False: it does not, and `why` says what is in the way. */
 static bool resume(struct drive *d, struct csv_why *why)
 {
-	double deadline = csv_mono_ms_exact() + RESUME_MS;
-	enum monitor there = look_for_monitor(d);
+	enum monitor there;
+	double deadline;
 	bool ran;
 
+	if (d->migrating && !d->asked && !d->attached)
+		await_cancellable(d);
+	deadline = csv_mono_ms_exact() + RESUME_MS;
+	there = look_for_monitor(d);
 	if (there != MONITOR_THERE) {
 		csv_fail(why, CSV_IO, "", there == MONITOR_GONE ? "QEMU has ended" : "QEMU's monitor is silent");
 		return false;

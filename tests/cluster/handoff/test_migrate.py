@@ -241,8 +241,8 @@ def test_drain_prefers_a_node_with_its_own_path(cluster, web1, addressed):
     goes_on(cluster.node("n1"))
 
 
-def test_destination_without_a_path_is_refused(cluster, web1):
-    """Without migration addresses, n2 is not redirected."""
+def test_destination_without_a_path_is_refused(cluster, web1, tmp_path):
+    """Without migration addresses, n2 is not redirected. A migration that sees the pause end goes on."""
     n1, n2 = cluster.node("n1"), cluster.node("n2")
     words = ["migrate", "web1", "--to", "n2", "--uri", f"tcp:{n2.address('mig')}"]
     cluster.lun_cut("n2")
@@ -250,9 +250,21 @@ def test_destination_without_a_path_is_refused(cluster, web1):
     done = n1.run([BIN / "csvadm", *words, "--check"], check=False)
     assert done.returncode == 2 and "vol1 is paused on n2, which has lost its path" in done.stderr, done.stderr
     assert "vol1 is paused on n2" in n1.run([BIN / "csvadm", *words], check=False).stderr
-    cluster.lun_heal("n2")
-    wait_until("n1 to know that it is back", lambda: not csvadm(n1, "status")["waiting_for"], redirect.WAIT_S)
-    assert csvadm(n1, *words)["outcome"] == "moved"
+    # The command stops in its first sleep, so the pause is short to it on any machine.
+    trace = tmp_path / "trace"
+    trace.touch()
+    with n1.popen(["strace", "-o", trace, "-e", "trace=clock_nanosleep,socket", "-e",
+                   "inject=clock_nanosleep:signal=STOP:when=1", "sh", "-c", 'echo $$; exec "$@"', "sh", BIN / "csvadm",
+                   "--json", *words], stdout=subprocess.PIPE, text=True) as migrate:
+        pid = migrate.stdout.readline().strip()
+        try:
+            wait_until("the command to wait", lambda: "stopped by SIGSTOP" in trace.read_text())
+            cluster.lun_heal("n2")
+            wait_until("the path", lambda: not n1.run([BIN / "csvadm", *words, "--check"], check=False).returncode)
+        finally:
+            n1.run(["kill", "-CONT", pid])
+        assert json.load(migrate.stdout)["outcome"] == "moved"
+    assert trace.read_text().count("IPPROTO_ICMP") == 1  # The other checks run once.
     goes_on(n2)
 
 

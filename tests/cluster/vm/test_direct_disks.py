@@ -3,6 +3,7 @@
 import concurrent.futures
 import os
 import re
+import signal
 import socket
 import subprocess
 
@@ -50,6 +51,33 @@ def helpers(node):
                     check=False).stdout.split()
 
 
+def test_a_migration_is_interrupted_while_qemu_waits_for_the_lun(cluster, web1):
+    """QEMU is stopping the guest for the switch-over. If csvadm gave up, nothing would let the guest run again.
+
+    This test comes before the nodes get migration addresses, so n1 is not redirected.
+    """
+    def has_unread_message():
+        return re.search(r'^u_str +ESTAB +[1-9].*"csv-vm-direct"', n1.run(["ss", "-Hxp"]).stdout, re.M)
+
+    n1, n2 = web1.nodes
+    web1.start("disk0.raw" + DIRECT)
+    web1.execute("migrate-set-parameters", max_bandwidth=100 << 10)
+    with n1.popen([BIN / "csvadm", "migrate", "web1", "--to", "n2", "--uri", f"tcp:{n2.address('mig')}"],
+                  stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as migrate:
+        try:
+            wait_until("the copy", lambda: re.search(r"bytes_sent:\d{5}",
+                                                     n1.run(["ss", "-Htni", "dst", n2.address("mig")]).stdout))
+            cluster.lun_cut("n1")
+            wait_until("QEMU to wait", has_unread_message)
+            migrate.send_signal(signal.SIGINT)
+            assert "waiting to cancel the migration" in migrate.stderr.readline()
+        finally:
+            cluster.lun_heal("n1")
+        assert "interrupted" in migrate.stderr.read() and migrate.wait() == KEPT
+    goes_on(n1)
+    assert "\nE" not in records(n1)[web1.logged[0]:]
+
+
 def test_a_guest_migrates_and_survives_faults(cluster, web1, place, tmp_path):
     n1, n2 = web1.nodes
     begins = list(web1.logged)
@@ -67,6 +95,8 @@ def test_a_guest_migrates_and_survives_faults(cluster, web1, place, tmp_path):
     adm(n2, "node", "reload")
     goes_on(n2)
     cluster.lun_cut(n2.name)
+    web1.execute("stop")  # It waits for the guest's request.
+    web1.execute("cont")
     redirect.wait_redirected(cluster, n2)
     goes_on(n2)
     cluster.lun_heal(n2.name)

@@ -125,11 +125,57 @@ static json_t *facts_of(struct csv_client *cl, const struct csv_call *c, const j
 	return node ? csv_facts_of(cl, (uint32_t)csv_json_int(node, "id"), c->timeout_ms) : NULL;
 }
 
+/* The answers from which a preflight borrows the state of the cluster. */
+struct cluster_state {
+	json_t *status, *nodes, *handles, *there;
+};
+
+static struct cluster_state read_state(struct csv_call *c, struct csv_client *cl, struct csv_preflight *p)
+{
+	struct cluster_state s = { 0 };
+
+	s.status = result_of(c, CSV_WORDS("status"));
+	s.nodes = result_of(c, CSV_WORDS("node", "list"));
+	s.handles = result_of(c, CSV_WORDS("handle", "list", "--vm", p->vm));
+	p->node = json_object_get(s.status, "node");
+	p->volumes = json_object_get(s.status, "volumes");
+	p->nodes = json_object_get(s.nodes, "nodes");
+	p->handles = json_object_get(s.handles, "handles");
+	p->there = s.there = facts_of(cl, c, csv_json_find(p->nodes, "name", p->to));
+	return s;
+}
+
+static void free_state(struct cluster_state *s)
+{
+	json_decref(s->status);
+	json_decref(s->nodes);
+	json_decref(s->handles);
+	json_decref(s->there);
+}
+
+/* A mount pauses for a moment whenever it checks its LUN, as after another node's reload. */
+static struct cluster_state await_volumes(struct csv_call *c, struct csv_client *cl, const struct wish *w,
+					  struct csv_preflight *p)
+{
+	bool waits = !w->check && !(w->override && csv_has_word(w->override, "volumes"));
+	struct cluster_state s = read_state(c, cl, p);
+	uint64_t until = csv_mono_ms() + SETTLE_MS;
+
+	while (waits && csv_preflight_refuses_volumes(p)) {
+		free_state(&s);
+		usleep(SETTLE_STEP_US);
+		waits = csv_mono_ms() < until;
+		s = read_state(c, cl, p);
+	}
+	return s;
+}
+
 /* All checks; *list is the caller's to drop. An error: the VM's definition cannot be read. */
 static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct wish *w, json_t **list)
 {
 	struct csv_preflight p = { .vm = w->o.vm, .to = w->o.to, .uri = w->o.uri, .ping = csv_ping };
-	json_t *status, *nodes, *handles, *luns, *here, *there, *jobs;
+	json_t *luns, *here, *jobs;
+	struct cluster_state state;
 	struct csv_vm_target located = { 0 };
 	struct csv_why mismatch;
 	char definition[4096];
@@ -143,16 +189,9 @@ static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct
 		goto out;
 	csv_vm_find_untouched(c->run_dir, w->o.vm, &p.needs);
 	csv_vm_find_change(c->run_dir, w->o.vm, definition, w->check, &p.needs);
-	status = result_of(c, CSV_WORDS("status"));
-	nodes = result_of(c, CSV_WORDS("node", "list"));
-	handles = result_of(c, CSV_WORDS("handle", "list", "--vm", w->o.vm));
-	p.node = json_object_get(status, "node");
-	p.volumes = json_object_get(status, "volumes");
-	p.nodes = json_object_get(nodes, "nodes");
-	p.handles = json_object_get(handles, "handles");
+	state = await_volumes(c, cl, w, &p);
 	p.luns = luns = csv_claims_luns(p.handles, p.volumes);
 	p.here = here = facts_of(cl, c, p.node);
-	p.there = there = facts_of(cl, c, csv_json_find(p.nodes, "name", w->o.to));
 	p.jobs = jobs = csv_migrate_jobs(&w->o);
 	csv_why_init(&mismatch);
 	if (csv_migrate_check_disks(&w->o, &mismatch) == CSV_INVAL)
@@ -161,12 +200,9 @@ static enum csv_err look(struct csv_call *c, struct csv_client *cl, const struct
 		p.elsewhere = located.node;
 	*list = csv_preflight_judge(&p);
 	json_decref(jobs);
-	json_decref(status);
-	json_decref(nodes);
-	json_decref(handles);
 	json_decref(luns);
 	json_decref(here);
-	json_decref(there);
+	free_state(&state);
 out:
 	json_decref(p.needs.bridges);
 	return err;
@@ -199,24 +235,10 @@ static enum csv_err judge(struct csv_call *c, const struct wish *w, const json_t
 	return CSV_OK;
 }
 
-/* A mount pauses for a moment whenever it checks its LUN, as after another node's reload. */
-static enum csv_err look_until_settled(struct csv_call *c, struct csv_client *cl, const struct wish *w, json_t **list)
-{
-	bool waits = !w->check && !(w->override && csv_has_word(w->override, "volumes"));
-
-	for (uint64_t until = csv_mono_ms() + SETTLE_MS;; usleep(SETTLE_STEP_US)) {
-		TRY(look(c, cl, w, list));
-		if (!waits || csv_mono_ms() >= until ||
-		    !json_is_false(json_object_get(csv_json_find(*list, "check", "volumes"), "ok")))
-			return CSV_OK;
-		json_decref(*list);
-	}
-}
-
 static enum csv_err before(struct csv_call *c, struct csv_client *cl, const struct wish *w)
 {
 	json_t *list = NULL;
-	enum csv_err err = look_until_settled(c, cl, w, &list);
+	enum csv_err err = look(c, cl, w, &list);
 
 	if (err)
 		return err;
@@ -283,6 +305,11 @@ static void show_progress(void *arg, uint64_t sent, uint64_t left)
 			  csv_size_text(sent, sent_text), csv_size_text(left, left_text));
 }
 
+static void show_warning(void *arg, const char *text)
+{
+	csv_warning(arg, "%s", text);
+}
+
 static enum csv_err migrate(struct csv_call *c, struct csv_client *cl, struct wish *w)
 {
 	struct csv_migrate_report r;
@@ -300,6 +327,8 @@ static enum csv_err migrate(struct csv_call *c, struct csv_client *cl, struct wi
 	w->o.stop = csv_mind_signals();
 	w->o.progress = isatty(STDERR_FILENO) ? show_progress : NULL;
 	w->o.progress_arg = &w->o;
+	w->o.warn = show_warning;
+	w->o.warn_arg = c;
 	csv_progress_line("%s: starting the incoming VM on %s", w->o.vm, w->o.to);
 	err = csv_migrate(cl, &w->o, &r, &c->why);
 	if (r.handoff.have) {

@@ -507,6 +507,11 @@ json_t *csv_preflight_judge(const struct csv_preflight *p)
 	return list;
 }
 
+bool csv_preflight_refuses_volumes(const struct csv_preflight *p)
+{
+	return volumes(p, &(struct text){ "" }) == BAD;
+}
+
 bool csv_preflight_is_check(const char *name, size_t len)
 {
 	for (unsigned i = 0; i < sizeof(checks) / sizeof(checks[0]); i++) {

@@ -59,6 +59,8 @@ struct csv_preflight {
  * what --override takes.
  */
 json_t *csv_preflight_judge(const struct csv_preflight *p);
+/* Whether the check "volumes" says no.  It needs only vm, to, volumes, handles and there. */
+bool csv_preflight_refuses_volumes(const struct csv_preflight *p);
 bool csv_preflight_is_check(const char *name, size_t len);
 /* The check that a mistyped name is closest to, or NULL. */
 const char *csv_preflight_nearest_check(const char *name);
