@@ -13,6 +13,7 @@
 #include "lib/text/size.h"
 
 #define DEFAULT_PATH "/etc/csvfs/csvfs.conf"
+#define PLATFORM_PATH "/usr/share/csvfs/defaults.conf"
 #define FIX_TIMEOUTS "correct [timeouts] in csvfs.conf"
 
 enum type { TEXT, BOOLEAN, MILLISECONDS, BANDWIDTH };
@@ -205,12 +206,37 @@ const char *csv_config_path(void)
 	return path ? path : DEFAULT_PATH;
 }
 
+/* A file that cannot be read gives a warning, unless it is optional and does not exist. */
+static enum csv_err read_file(struct reader r, bool optional, struct csv_why *why)
+{
+	struct csv_why unread;
+	struct csv_ini ini;
+	enum csv_err err;
+
+	csv_why_init(&unread);
+	err = csv_ini_load(r.path, &ini, &unread);
+	if (err == CSV_INVAL || err == CSV_NOMEM)
+		return csv_fail(why, err, unread.hint, "%s", unread.text);
+	if (err && r.warn && (err != CSV_NOENT || !optional)) {
+		char text[sizeof(unread.text) + 32];
+
+		snprintf(text, sizeof(text), "%s. The defaults are used", unread.text);
+		r.warn(r.arg, text);
+	}
+	err = CSV_OK;
+	for (size_t i = 0; !err && i < ini.n; i++)
+		err = read_line(&r, &ini.line[i], why);
+	csv_ini_free(&ini);
+	return err;
+}
+
+/* A platform's package, such as csvfs-pve, changes defaults with a file of its own, and so leaves csvfs.conf alone. */
 enum csv_err csv_config_read(const char *path, struct csv_config *config, csv_warn_fn *warn, void *arg,
 			     struct csv_why *why)
 {
-	struct reader r = { .path = path ? path : csv_config_path(), .config = config, .warn = warn, .arg = arg };
-	struct csv_why unread;
-	struct csv_ini ini;
+	struct reader r = {
+		.path = getenv("CSV_DEFAULTS") ?: PLATFORM_PATH, .config = config, .warn = warn, .arg = arg
+	};
 	enum csv_err err;
 
 	*config = (struct csv_config){ .redirect = true,
@@ -219,19 +245,9 @@ enum csv_err csv_config_read(const char *path, struct csv_config *config, csv_wa
 				       .watchdog_ms = CSV_WATCHDOG_MS,
 				       .evict_ms = CSV_EVICT_MS,
 				       .csvfs_ms = CSV_FS_SILENT_MS };
-	csv_why_init(&unread);
-	err = csv_ini_load(r.path, &ini, &unread);
-	if (err == CSV_INVAL || err == CSV_NOMEM)
-		return csv_fail(why, err, unread.hint, "%s", unread.text);
-	if (err && warn && (err != CSV_NOENT || strcmp(r.path, DEFAULT_PATH) != 0)) {
-		char text[sizeof(unread.text) + 32];
-
-		snprintf(text, sizeof(text), "%s. The defaults are used", unread.text);
-		warn(arg, text);
-	}
-	err = CSV_OK;
-	for (size_t i = 0; !err && i < ini.n; i++)
-		err = read_line(&r, &ini.line[i], why);
-	csv_ini_free(&ini);
+	err = read_file(r, true, why);
+	r.path = path ? path : csv_config_path();
+	if (!err)
+		err = read_file(r, !strcmp(r.path, DEFAULT_PATH), why);
 	return err ? err : check_timeouts(config, why);
 }

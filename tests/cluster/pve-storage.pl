@@ -53,7 +53,9 @@ require $file;
 my ($plugin, $scfg) = ('PVE::Storage::Custom::CsvfsPlugin', { path => $path });
 
 sub status {
-    $plugin->check_connection('san1', $scfg) or die "not online\n";
+    my $warnings = '';
+    local $SIG{__WARN__} = sub { $warnings .= shift };
+    $plugin->check_connection('san1', $scfg) or die "not online: $warnings\n";
     $plugin->activate_storage('san1', $scfg, {});
     return $plugin->status('san1', $scfg, {});
 }

@@ -95,11 +95,17 @@ def test_libvirt_9_includes_the_apparmor_rule(deb, tmp_path):
     assert rules.read_text() == "/srv/** r,\n"
 
 
-def test_pve_package(deb):
+def test_pve_package(deb, tmp_path):
     [package] = deb.parent.glob("csvfs-pve_*.deb")
     assert "/usr/share/perl5/PVE/Storage/Custom/CsvfsPlugin.pm" in run("dpkg-deb", "-c", package).stdout
     assert "libpve-storage-perl" in run("dpkg-deb", "-f", package, "Depends").stdout
     assert "pve-api-updates" in run("dpkg-deb", "-I", package, "triggers").stdout
+    dpkg(tmp_path, "--install", package)
+    assert "\nkill_lost_vms = yes\n" in (tmp_path / "usr/share/csvfs/defaults.conf").read_text()
+    assert files(tmp_path / "usr/lib/systemd/system") == files(ROOT / "pve/systemd")
+    assert not (tmp_path / "etc").exists()
+    dpkg(tmp_path, "--remove", "csvfs-pve")
+    assert files(tmp_path / "usr") == set()
 
 
 def test_ha_package(deb, tmp_path):

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The units and the generator, as systemd itself loads them for a boot. `systemd --test` starts nothing."""
 import re
+import shutil
 import subprocess
 
 import pytest
@@ -17,7 +18,8 @@ iscsi://192.0.2.1/iqn.2026-01.example:vms/4  /csv/own      csvfs       _netdev,n
 ODD = r"csv-a\x20b\x2dc"
 # The other packages' services, reduced to their order.
 OTHERS = {"corosync": "network-online.target", "dlm": "corosync.service", "open-iscsi": "network-online.target",
-          "libvirtd": "remote-fs.target", "libvirt-guests": "libvirtd.service"}
+          "libvirtd": "remote-fs.target", "libvirt-guests": "libvirtd.service",
+          "pveproxy": "remote-fs.target", "pve-ha-lrm": "pveproxy.service", "pve-guests": "pve-ha-lrm.service"}
 MOUNTS = "mountpoint -q /sys/fs/cgroup || mount -n -r -t cgroup2 none /sys/fs/cgroup; mount -n -t tmpfs tmpfs /run"
 
 
@@ -30,11 +32,12 @@ def units(tmp_path_factory):
     folder.mkdir()
     for unit in (ROOT / "dist/systemd").iterdir():
         (folder / unit.name).write_text(unit.read_text().replace("@PREFIX@", "/usr"))
+    shutil.copytree(ROOT / "pve/systemd", folder, dirs_exist_ok=True)
     for name, after in OTHERS.items():
         (folder / f"{name}.service").write_text(f"[Unit]\nAfter={after}\n[Service]\nExecStart=/bin/true\n")
     with open(folder / "open-iscsi.service", "a") as unit:
         unit.write("ExecStop=/lib/open-iscsi/umountiscsi.sh\nExecStop=/lib/open-iscsi/logout-all.sh\n")
-    wanted = ["remote-fs.target", *(f"{name}.service" for name in OTHERS),
+    wanted = ["remote-fs.target", "qemu.slice", *(f"{name}.service" for name in OTHERS),
               "csvfs-vms.service", "csvfs-mounted@csv-vol1.target", f"csvfs-mounted@{ODD}.target"]  # by the scopes
     (folder / "boot.target").write_text(f"[Unit]\nWants={' '.join(wanted)}\n")
     for generator in ("/lib/systemd/system-generators/systemd-fstab-generator", ROOT / "dist/csvfs-generator"):
@@ -69,6 +72,29 @@ def test_shutdown_order(units):
         assert {"csvlockd.service", "open-iscsi.service", "network-online.target"} <= stops_before(units, mount)
     assert {"corosync.service", "dlm.service"} <= stops_before(units, "csvlockd.service")
     assert "open-iscsi.service" in stops_before(units, "corosync.service")
+
+
+def test_guests_of_proxmox_start_after_the_volumes_and_stop_before_them(units):
+    for guests in ("pve-guests.service", "pve-ha-lrm.service", "qemu.slice"):
+        assert {("After", "csvfs-mounted@csv-vol1.target"), ("After", "csvfs-volumes.target")} <= units[guests]
+    for service in ("pve-guests.service", "pve-ha-lrm.service"):
+        assert {("Wants", "csvfs-wait-mounts.service"), ("After", "csvfs-wait-mounts.service")} <= units[service]
+    assert ("Environment", "WAIT_FOR_QUORUM=yes") in units["csvfs-wait-mounts.service"]
+    assert "csvfs-wait-mounts.service" not in stops_before(units, "pveproxy.service")
+
+
+@pytest.mark.parametrize("for_quorum, pending, slept", [("no", 99, 3), ("yes", 99, 8), ("yes", 2, 2)])
+def test_wait_for_the_mounts(tmp_path, for_quorum, pending, slept):
+    """The limit is 3 s. Quorum comes after 5 s, and the mount after `pending` seconds."""
+    clock = tmp_path / "clock"
+    clock.touch()
+    for name, text in {"sleep": f"echo >>{clock}", "systemctl": f"[ $(wc -l <{clock}) -ge {pending} ] || echo 17",
+                       "corosync-quorumtool": f"[ $(wc -l <{clock}) -gt 5 ] || exit 2"}.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
+        (tmp_path / name).chmod(0o755)
+    done = subprocess.run([ROOT / "dist/wait-mounts", "3"], capture_output=True, text=True, check=True,
+                          env={"PATH": f"{tmp_path}:/usr/bin:/bin", "WAIT_FOR_QUORUM": for_quorum})
+    assert (len(clock.read_text()), "not mounted" in done.stdout) == (slept, slept < pending)
 
 
 def test_mount_waits_without_a_limit(units):

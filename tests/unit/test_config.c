@@ -113,6 +113,21 @@ static void test_warnings_and_errors(void **state)
 	assert_non_null(strstr(warnings, "cannot read /: Is a directory. The defaults are used"));
 }
 
+static void test_defaults_of_a_platform(void **state)
+{
+	static const char own[] = "[node]\nkill_lost_vms = no\n";
+	struct csv_config c;
+	struct csv_why why;
+
+	setenv("CSV_DEFAULTS", "pve/defaults.conf", 1);
+	assert_int_equal(read_bytes("[node]\n", 7, &c, &why), CSV_OK);
+	assert_true(c.kill_lost_vms);
+	assert_int_equal(read_bytes(own, strlen(own), &c, &why), CSV_OK);
+	assert_false(c.kill_lost_vms);
+	assert_string_equal(warnings, "");
+	unsetenv("CSV_DEFAULTS");
+}
+
 /* A site's own hook may read more sections and keys than vm-launch does. */
 static void test_definition_for_another_hook(void **state)
 {
@@ -141,6 +156,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_forms),
 		cmocka_unit_test(test_warnings_and_errors),
+		cmocka_unit_test(test_defaults_of_a_platform),
 		cmocka_unit_test(test_definition_for_another_hook),
 	};
 
