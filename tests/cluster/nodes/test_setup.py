@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvadm cluster, volume add and doctor, on nodes that have nothing but the programs, sshd and Debian's corosync."""
 import json
+import re
 import signal
 import subprocess
 
@@ -161,6 +162,36 @@ def test_existing_cluster_is_adopted_unchanged(machines):
     adm(n2, "cluster", "leave")
     assert not n2.named("csvlockd") and not n2.path(PSK).exists()
     assert corosync_of(n1, n2) == before
+
+
+def test_doctor_advises_the_tool_that_made_the_cluster(machines):
+    """Another tool has made a cluster of n1 and n2, and n2 is offline."""
+    n1 = machines.nodes[0]
+    for node in machines.nodes:
+        stop(node, "csvlockd-watch", "csvlockd", "corosync")
+    nodes = "".join(f"node {{\nname: {node.name}\nnodeid: {number}\nring0_addr: {node.address('clus')}\n}}\n"
+                    for number, node in enumerate(machines.nodes[:2], 1))
+    conf = re.sub(r"(?s)nodelist \{.*?\n\}", f"nodelist {{\n{nodes}}}", SAMPLE).replace("debian", "theirs")
+    n1.path(CONF).write_text(conf)
+    n1.run(["corosync"])
+    found = wait_until("corosync to answer", lambda: "corosync" not in (now := doctor(n1)[1]) and now, 30)
+    assert all("the tools that made the cluster" in found[check]["fix"] for check in ("two-node", "members"))
+    assert not {"cluster-id", "lost-vms"} & found.keys()
+
+    shared = n1.path("/etc/pve/corosync.conf")
+    shared.parent.mkdir()
+    try:
+        shared.write_text(conf)
+        n1.path(SETTINGS).write_text("[timeouts]\nisolation_ms = 30000\n")
+        found = doctor(n1)[1]
+        assert "pvecm qdevice setup" in found["two-node"]["fix"] and "pvecm delnode" in found["members"]["fix"]
+        assert {"cluster-id", "lost-vms", "isolation"} <= found.keys()
+        n1.path(SETTINGS).write_text("[node]\nkill_lost_vms = yes\n")
+        for length, warned in ((33, {"cluster-id"}), (32, set())):
+            shared.write_text(conf.replace("version: 2", f"version: 2\ncsvfs_id: {'a' * length}"))
+            assert {"cluster-id", "lost-vms", "isolation"} & doctor(n1)[1].keys() == warned
+    finally:
+        n1.run(["rm", "-r", "/etc/pve"])
 
 
 def create(machines):

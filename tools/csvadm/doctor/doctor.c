@@ -160,6 +160,7 @@ static void examine(struct csv_doctor *d, char *const luns[], int count)
 	csv_doctor_node(d);
 	d->area = "cluster";
 	csv_doctor_cluster(d);
+	csv_doctor_proxmox(d);
 	d->area = "volume";
 	csv_doctor_volumes(d);
 	for (int i = 0; i < count; i++)

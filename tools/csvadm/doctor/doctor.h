@@ -5,6 +5,8 @@
 
 #include "tools/csvadm/setup/node.h"
 
+#define CSV_PROXMOX_CONF "/etc/pve/corosync.conf"
+
 /* An error stops volumes or VMs from working, now or after the next boot. */
 enum csv_verdict { CSV_FINE, CSV_WARNING, CSV_ERROR };
 
@@ -40,5 +42,8 @@ void csv_doctor_paths(struct csv_doctor *d, const char *lun);
 /* The checkpoints that vm backup has left. It reads the volumes. */
 void csv_doctor_backups(struct csv_doctor *d);
 void csv_doctor_libvirt(struct csv_doctor *d);
+/* Whether pvecm is what sets up this node's cluster. */
+bool csv_doctor_is_proxmox(const struct csv_doctor *d);
+void csv_doctor_proxmox(struct csv_doctor *d);
 
 #endif

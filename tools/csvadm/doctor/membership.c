@@ -9,6 +9,59 @@
 #include "tools/csvadm/node/child.h"
 #include "tools/csvadm/setup/services.h"
 
+/* csvadm's cluster commands refuse to change a cluster that another tool has made, so the advice depends on the tool.
+ */
+struct advice {
+	const char *create, *differs, *crypto, *two_nodes, *unset_two_node, *repair_witness, *remove_witness, *offline;
+};
+
+#define COPY_CONF "make the file equal on all nodes and run corosync-cfgtool -R"
+#define SET_CRYPTO "set crypto_cipher and crypto_hash in corosync.conf"
+#define SET_TWO_NODE "set two_node: 1 in the quorum section"
+#define UNSET_TWO_NODE "remove two_node from corosync.conf on all nodes"
+#define START_NODE "start it and allow UDP port 5405, or "
+#define IN_PROXMOX_CONF " " CSV_PROXMOX_CONF ", and raise config_version"
+
+static const struct advice for_csvadm = {
+	.create = "run csvadm cluster init NAME on the first node, and csvadm cluster join on the others",
+	.differs = "repeat an interrupted csvadm cluster command, or " COPY_CONF,
+	.crypto = SET_CRYPTO,
+	.two_nodes = "run csvadm cluster witness add, or " SET_TWO_NODE,
+	.unset_two_node = UNSET_TWO_NODE,
+	.repair_witness = "run csvadm cluster witness add again, or " UNSET_TWO_NODE,
+	.remove_witness = "run csvadm cluster witness remove",
+	.offline = START_NODE "run csvadm cluster remove if it is gone for good",
+};
+
+/* With two_node, both halves of a split would keep quorum, and Proxmox would change its configuration on both. */
+static const struct advice for_pvecm = {
+	.create = "run pvecm create or pvecm add, and then csvadm cluster init or csvadm cluster join",
+	.differs = "make each change in" IN_PROXMOX_CONF,
+	.crypto = "set secauth: on in" IN_PROXMOX_CONF,
+	.two_nodes = "add a quorum device with pvecm qdevice setup",
+	.unset_two_node = "remove two_node from" IN_PROXMOX_CONF,
+	.repair_witness = "remove two_node from" IN_PROXMOX_CONF,
+	.remove_witness = "run pvecm qdevice remove",
+	.offline = START_NODE "run pvecm delnode if it is gone for good",
+};
+
+static const struct advice for_others = {
+	.differs = COPY_CONF,
+	.crypto = SET_CRYPTO,
+	.two_nodes = "add a quorum device with the tools that made the cluster, or " SET_TWO_NODE,
+	.unset_two_node = UNSET_TWO_NODE,
+	.repair_witness = UNSET_TWO_NODE,
+	.remove_witness = "remove it with the tools that made the cluster",
+	.offline = START_NODE "remove it with the tools that made the cluster if it is gone for good",
+};
+
+static const struct advice *advice(const struct csv_doctor *d)
+{
+	if (csv_doctor_is_proxmox(d))
+		return &for_pvecm;
+	return d->setup.kind == CSV_SETUP_FOREIGN ? &for_others : &for_csvadm;
+}
+
 static bool same_nodes(const struct csv_coroconf *a, const struct csv_coroconf *b)
 {
 	for (unsigned i = 0; i < a->count && i < b->count; i++)
@@ -22,23 +75,20 @@ static void check_configuration(struct csv_doctor *d)
 	const struct csv_coroconf *file = &d->setup.file, *live = &d->setup.live.conf;
 
 	if (strcmp(file->cluster, live->cluster) != 0 || file->version != live->version || !same_nodes(file, live))
-		csv_finding(d, CSV_WARNING, "corosync-conf",
-			    "repeat an interrupted csvadm cluster command, or make the file equal on all nodes and run "
-			    "corosync-cfgtool -R",
+		csv_finding(d, CSV_WARNING, "corosync-conf", advice(d)->differs,
 			    CSV_COROSYNC_CONF " differs from the configuration that corosync runs with");
 	if (d->setup.kind == CSV_SETUP_MANAGED && !*d->setup.keys.corosync)
 		csv_finding(d, CSV_ERROR, "corosync-key",
 			    "run csvadm cluster join with another node's address to fetch it",
 			    CSV_COROSYNC_KEY " is missing, so corosync cannot start again");
 	if (!live->encrypted)
-		csv_finding(d, CSV_WARNING, "corosync-crypto", "set crypto_cipher and crypto_hash in corosync.conf",
+		csv_finding(d, CSV_WARNING, "corosync-crypto", advice(d)->crypto,
 			    "corosync's traffic is not authenticated");
 	if (live->count == 2 && !live->two_node && !live->tie_breaker && !live->has_witness)
-		csv_finding(d, CSV_WARNING, "two-node",
-			    "run csvadm cluster witness add, or set two_node: 1 in the quorum section",
+		csv_finding(d, CSV_WARNING, "two-node", advice(d)->two_nodes,
 			    "if one of the two nodes fails, the other loses quorum");
 	if (live->count > 2 && live->two_node)
-		csv_finding(d, CSV_WARNING, "two-node", "remove two_node from corosync.conf on all nodes",
+		csv_finding(d, CSV_WARNING, "two-node", advice(d)->unset_two_node,
 			    "two_node is set, but the cluster has %u nodes", live->count);
 }
 
@@ -48,8 +98,7 @@ static void check_witness(struct csv_doctor *d)
 	struct csv_votes votes;
 
 	if ((file->has_witness && file->two_node) || (live->has_witness && live->two_node))
-		csv_finding(d, CSV_ERROR, "witness",
-			    "run csvadm cluster witness add again, or remove two_node from corosync.conf on all nodes",
+		csv_finding(d, CSV_ERROR, "witness", advice(d)->repair_witness,
 			    "two_node is set beside a quorum device, so the device has no vote and corosync cannot "
 			    "start again");
 	else if (!live->has_witness || !csv_corosync_votes(&votes))
@@ -63,7 +112,7 @@ static void check_witness(struct csv_doctor *d)
 		    "the quorum device %s gives this node no vote, so the cluster may not survive a node's failure",
 		    votes.host);
 	else if (live->count % 2)
-		csv_finding(d, CSV_WARNING, "witness", "run csvadm cluster witness remove",
+		csv_finding(d, CSV_WARNING, "witness", advice(d)->remove_witness,
 			    "a quorum device does not help an odd number of nodes");
 	else
 		csv_finding(d, CSV_FINE, "witness", NULL, "the quorum device %s votes", votes.host);
@@ -94,10 +143,7 @@ static void check_members(struct csv_doctor *d)
 
 		online += live->member[i];
 		if (!live->member[i])
-			csv_finding(
-			    d, CSV_WARNING, "members",
-			    "start it and allow UDP port 5405, or run csvadm cluster remove if it is gone for good",
-			    "node %s is offline", name);
+			csv_finding(d, CSV_WARNING, "members", advice(d)->offline, "node %s is offline", name);
 		else if (list.result && i != live->self &&
 			 !is_lockd_member(json_object_get(list.result, "nodes"), node->id))
 			csv_finding(d, CSV_WARNING, "members", "run csvadm doctor on that node",
@@ -170,9 +216,7 @@ void csv_doctor_cluster(struct csv_doctor *d)
 		return;
 	}
 	if (d->setup.kind == CSV_SETUP_NONE) {
-		csv_finding(d, CSV_ERROR, "corosync",
-			    "run csvadm cluster init NAME on the first node, and csvadm cluster join on the others",
-			    "this node is not in a cluster");
+		csv_finding(d, CSV_ERROR, "corosync", advice(d)->create, "this node is not in a cluster");
 		return;
 	}
 	if (!live->running) {

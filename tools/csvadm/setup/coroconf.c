@@ -91,6 +91,8 @@ void csv_coroconf_set(struct csv_coroconf *conf, const char *key, const char *va
 {
 	if (!strcmp(key, "totem.cluster_name"))
 		snprintf(conf->cluster, sizeof(conf->cluster), "%.63s", value);
+	else if (!strcmp(key, "totem.csvfs_id"))
+		conf->has_id = *value && strlen(value) <= CSV_CORO_ID_MAX;
 	else if (!strcmp(key, "totem.config_version"))
 		conf->version = strtoull(value, NULL, 10);
 	else if (!strcmp(key, "totem.crypto_cipher") || !strcmp(key, "totem.crypto_hash"))

@@ -10,6 +10,7 @@
 
 #define CSV_CORO_NODES 64
 #define CSV_CORO_LINKS 8
+#define CSV_CORO_ID_MAX 32
 #define CSV_CORO_NAME_SIZE 64
 #define CSV_CORO_ADDRESS_SIZE 128
 
@@ -24,6 +25,7 @@ struct csv_coroconf {
 	char cluster[CSV_CORO_NAME_SIZE];
 	uint64_t version; /* totem.config_version */
 	bool managed;     /* it has the comment by which csvadm knows its own file */
+	bool has_id;      /* a totem.csvfs_id that csvlockd accepts */
 	bool two_node;
 	bool tie_breaker; /* auto_tie_breaker, which excludes two_node */
 	bool has_witness; /* a quorum device, which does too; the caller may change it for csv_coroconf_change() */

@@ -108,9 +108,12 @@ enum csv_err csv_cmd_cluster_leave(struct csv_call *c)
 static enum csv_err refuse_removal(struct csv_call *c, struct csv_setup *s, char *const names[])
 {
 	if (s->kind != CSV_SETUP_MANAGED)
-		return csv_fail(&c->why, s->kind == CSV_SETUP_NONE ? CSV_NOCLUSTER : CSV_FOREIGN,
-				"run the command on a node of a cluster that csvadm cluster init has made",
-				"csvadm does not manage this node's corosync configuration");
+		return csv_fail(
+		    &c->why, s->kind == CSV_SETUP_NONE ? CSV_NOCLUSTER : CSV_FOREIGN,
+		    s->kind == CSV_SETUP_NONE
+			? "run the command on a node of a cluster that csvadm cluster init has made"
+			: "use the tools that made the cluster, such as pvecm delnode or pcs cluster node remove",
+		    "csvadm does not manage this node's corosync configuration");
 	if (!s->live.quorate)
 		return csv_fail(&c->why, CSV_NOQUORUM,
 				"make sure that the missing nodes are off, and lower the expected votes with "
