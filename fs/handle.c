@@ -25,6 +25,8 @@ struct csv_handles {
 	struct csv_list bucket[BUCKETS], by_inode[BUCKETS], by_process[BUCKETS];
 };
 
+static thread_local const struct csv_handles *walked; /* by this thread */
+
 /*
  * The table checks a handle when it is added or removed, and after each pass of a loop.  No rule names `lease`: a
  * close changes it without the table's lock, and a handoff may give a share to an idle handle.
@@ -203,6 +205,7 @@ struct csv_handle_walk csv_handle_walk_begin(struct csv_handles *t, enum csv_han
 		w.chain = set == CSV_HANDLES_OF_INODE ? inode_chain(t, key) : &t->by_process[key % BUCKETS];
 	w.last_chain = set == CSV_HANDLES_ALL ? &t->bucket[BUCKETS - 1] : w.chain;
 	pthread_mutex_lock(&t->lock);
+	walked = t;
 	w.next = w.chain->next;
 	return w;
 }
@@ -210,6 +213,7 @@ struct csv_handle_walk csv_handle_walk_begin(struct csv_handles *t, enum csv_han
 struct csv_handle_walk csv_handle_walk_one(struct csv_handles *t, struct csv_handle *h)
 {
 	pthread_mutex_lock(&t->lock);
+	walked = t;
 	return (struct csv_handle_walk){ .t = t, .current = h, .ino = h->ref.ino };
 }
 
@@ -263,7 +267,13 @@ struct csv_handle *csv_handle_walk_next(struct csv_handle_walk *w)
 void csv_handle_walk_end(struct csv_handle_walk *w)
 {
 	leave_current(w);
+	walked = NULL;
 	pthread_mutex_unlock(&w->t->lock);
+}
+
+bool csv_handles_are_locked(const struct csv_handles *t)
+{
+	return walked == t;
 }
 
 uint64_t csv_handle_wall_ns(uint64_t mono_ns)

@@ -133,6 +133,8 @@ uint64_t csv_handle_wall_ns(uint64_t mono_ns);
 #define csv_handle_each_of_process(h, t, pid) CSV_HANDLE_EACH(h, t, CSV_HANDLES_OF_PROCESS, pid)
 /* Runs the next statement in the same way, for a handle that the caller has. */
 #define csv_handle_with(h, t) CSV_HANDLE_SCOPE(with_handle, csv_handle_walk_one(t, h))
+/* Whether this thread is inside one of these. */
+bool csv_handles_are_locked(const struct csv_handles *t);
 
 /* ---- for the loops ---- */
 

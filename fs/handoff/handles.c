@@ -64,6 +64,7 @@ void csv_mount_handle_tell(struct csv_mount *m, const struct csv_handle *h)
 	enum csv_handle_state state;
 	uint64_t epoch;
 
+	CSV_ASSERT(csv_handles_are_locked(m->handles));
 	if (!in_cluster(m) || !h->image)
 		return;
 	state = state_of(m, h, &epoch);
