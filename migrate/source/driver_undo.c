@@ -102,13 +102,13 @@ static void cancel(struct drive *d, double deadline)
 
 /*
  * A QEMU that is stopping its guest waits for the disks, and does not answer while their volume is paused.  It then
- * waits before the switch-over, and only our cancel lets the guest run again.  So this has no time limit.
+ * waits before the switch-over, and only our cancel lets the guest run again.  So this has no time limit.  The
+ * handoff stays open meanwhile, so that the next command can continue if this one is killed (left.c).
  */
 static void await_cancellable(struct drive *d)
 {
 	if (!d->q || csv_qmp_run(d->q, "query-status", NULL, QMP_MS, NULL, NULL) != CSV_TIMEOUT)
 		return;
-	csv_qmp_cut_migration(d->q);
 	if (d->o->warn)
 		d->o->warn(d->o->warn_arg,
 			   "QEMU does not answer, perhaps because a volume is paused; waiting to cancel "
@@ -119,14 +119,10 @@ static void await_cancellable(struct drive *d)
 /* The disks are the guest's here: it is to go on. False: it does not, and `why` says what is in the way. */
 static bool resume(struct drive *d, struct csv_why *why)
 {
-	enum monitor there;
-	double deadline;
+	double deadline = csv_mono_ms_exact() + RESUME_MS;
+	enum monitor there = look_for_monitor(d);
 	bool ran;
 
-	if (d->migrating && !d->asked && !d->attached)
-		await_cancellable(d);
-	deadline = csv_mono_ms_exact() + RESUME_MS;
-	there = look_for_monitor(d);
 	if (there != MONITOR_THERE) {
 		csv_fail(why, CSV_IO, "", there == MONITOR_GONE ? "QEMU has ended" : "QEMU's monitor is silent");
 		return false;
@@ -186,6 +182,8 @@ enum csv_err csv_drive_stay(struct drive *d, enum csv_err err)
 
 	if (!d->prepared && !d->migrating)
 		return err;
+	if (d->migrating && !d->asked && !d->attached)
+		await_cancellable(d);
 	csv_why_init(&refused);
 	if (d->prepared && d->r->outcome != CSV_HO_KEPT)
 		err = csv_drive_ask(d, CSV_HO_REQ_ABORT, &refused);
