@@ -206,6 +206,12 @@ soak: setup-soak
 	@tests/soak/run $(if $(SANITIZER),--sanitizer '$(SANITIZER)') $(if $(DURATION),--seconds '$(DURATION)') $(if $(SEED),--seed '$(SEED)') $(if $(FAULTS),--faults '$(FAULTS)') \
 		$(if $(filter-out 0,$(PAIRS)),--pairs)
 
+# Many slow guests on eight nodes and four volumes, with drains, reloads and deaths.
+.PHONY: soak-crowd
+soak-crowd: setup-soak
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all guest $(BUILD)/bin/lun-witness $(TARGET_LIBS)
+	@tests/soak/run --crowd '$(or $(GUESTS),200)' --seconds '$(or $(DURATION),1800)' $(if $(SEED),--seed '$(SEED)') --out build/soak-crowd
+
 soak-short:
 	@$(MAKE) --no-print-directory soak DURATION=300 SEED=$(or $(SEED),1)
 	@tools/setup/packages pytest
@@ -407,6 +413,7 @@ help::
 	@echo "make compat       build the releases from git history; test volumes, mixed clusters and commands against them"
 	@echo "make release-check what a release must pass beyond .ci/run; PARTS='$(RELEASE_PARTS)'"
 	@echo "make soak         guests verify their disks under random faults: DURATION=3600 (seconds) SEED=n FAULTS=kill,cut,... PAIRS=1"
+	@echo "make soak-crowd   many small guests on 8 nodes, with drains, reloads and deaths: GUESTS=200 DURATION=1800 SEED=n"
 	@echo "make reseed       the random tests with new seeds, ROUNDS=10 times; SEED=n repeats a round"
 	@echo "make demo         a running VM's disk moves between three nodes on this machine; KEEP=1 leaves them up"
 	@echo "make demo-stop    remove every trace of the demo"

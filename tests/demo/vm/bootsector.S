@@ -10,6 +10,9 @@
  * Serial port: BOOT; then per record "R <n> 0", after its write has ended (with a host cache of none and no flush
  * negotiated, QEMU flushes each write); "E <what> <n>" and halt when something is wrong; "DONE" and halt after any
  * input.
+ *
+ * A slow guest wakes twice a second, and needs at least a second for each record. It takes its first number from the
+ * time of day, which counts a little faster. So after a restart it writes to other slots than before.
  */
 	.code16
 	.intel_syntax noprefix
@@ -25,6 +28,8 @@
 	.set WORDS, 128			/* of 32 bits, per record */
 	.set SLOT_MASK, 4095
 	.set TICK, 11932		/* of a resting guest, in units of the PIT: 10 ms */
+	.set SLOW, 2			/* a value of `rests` */
+	.set TIME_OF_DAY, 0x46c		/* the BIOS's, in 18.2 ticks a second */
 	.set IRQ4_VECTOR, 12 * 4
 	.set AGE, 64			/* how far back the older record lies; less than the slots */
 
@@ -57,6 +62,19 @@ begin:
 	mov al, 0xee			/* only the timer and the serial port */
 	out 0x21, al
 	int IRQ4_VECTOR / 4		/* returns with interrupts off */
+	cmp byte ptr [rests], SLOW
+	jne greet
+	mov eax, dword ptr [TIME_OF_DAY]
+	shr eax, 4
+	mov dword ptr [first], eax
+	mov al, 0x30			/* stops the PIT, whose slowest rate is 18.2 Hz */
+	out 0x43, al
+	mov ax, 0x2f0a			/* the RTC's register A: 2 Hz */
+	out 0x70, ax
+	mov ax, 0x420b			/* its register B: periodic interrupts */
+	out 0x70, ax
+	mov al, 0xeb			/* only the second controller, which has the RTC, and the serial port */
+	out 0x21, al
 greet:
 	mov si, offset text_boot
 	call puts
@@ -89,6 +107,10 @@ acknowledge:
 	mov si, offset text_zero
 	call puts
 	inc ebp
+	cmp byte ptr [rests], SLOW
+	jne next_record
+	int IRQ4_VECTOR / 4
+	int IRQ4_VECTOR / 4
 	jmp next_record
 
 /*
@@ -227,7 +249,7 @@ text_read:	.asciz "E read"
 text_differs:	.asciz "E differs"
 
 	.org 0x1f2
-rests:	.byte 0				/* bootsector.py patches it: whether the guest sleeps while the BIOS waits */
+rests:	.byte 0				/* bootsector.py patches it: 1 or SLOW if it sleeps while the BIOS waits */
 stride:	.long 8				/* bootsector.py patches it: sectors from one slot to the next */
 disks:	.byte 1				/* bootsector.py patches it: how many are written */
 first:	.long 0				/* bootsector.py patches it: number of the first record */

@@ -8,6 +8,7 @@ SECTOR = 512            # bytes, also of a record
 SLOTS = 4096
 STRIDE = 4096           # bytes from one slot to the next, unless the guest is given another stride
 RESTS_OFFSET = 0x1F2    # of whether the guest rests, u8
+SLOW = 2                # the value there for a slow guest
 STRIDE_OFFSET = 0x1F3   # of the stride in the code, in sectors, u32
 DISKS_OFFSET = 0x1F7    # of the number of disks in the code, u8
 FIRST_OFFSET = 0x1F8    # of the first record's number, u32
@@ -18,10 +19,13 @@ DISK_SIZE = 17 << 20    # bytes, enough for all slots
 rests = False
 
 
-def code(first=0, disks=1, stride=STRIDE):
-    """The guest, for sector 0 of its first disk; its first record, number `first`, is on disk `first` mod `disks`."""
+def code(first=0, disks=1, stride=STRIDE, slow=False):
+    """The guest, for sector 0 of its first disk; its first record, number `first`, is on disk `first` mod `disks`.
+
+    A slow guest chooses its first number itself, and writes a record every 1 to 2.5 s.
+    """
     sector = bytearray(paths.BOOTSECTOR.read_bytes())
-    sector[RESTS_OFFSET] = rests
+    sector[RESTS_OFFSET] = SLOW if slow else rests
     struct.pack_into("<BI", sector, DISKS_OFFSET, disks, first)
     struct.pack_into("<I", sector, STRIDE_OFFSET, stride // SECTOR)
     return bytes(sector)

@@ -2,7 +2,7 @@
 """Follows a guest's serial log and notes when each line arrived, in the host's monotonic ns.
 
 The guest's own clock stands still while it is paused, so a blackout can only be seen from outside. The log is
-read as it grows, every POLL_S: that is the precision of all times here.
+read as it grows, by default every POLL_S: that is the precision of all times here.
 """
 import re
 import threading
@@ -35,8 +35,9 @@ class Record:
 class SerialLog:
     """Lines (host_ns, text) and records of a log file that may not exist yet; `with` stops the thread."""
 
-    def __init__(self, path):
+    def __init__(self, path, poll_s=POLL_S):
         self.path = path
+        self.poll_s = poll_s
         self.lines = []
         self.records = []
         self.error = None  # first line E
@@ -58,7 +59,7 @@ class SerialLog:
             if data:
                 self._take(data, time.monotonic_ns())
             else:
-                self._ended.wait(POLL_S)
+                self._ended.wait(self.poll_s)
             self._earliest_ns = began
         if source:
             self._take(source.read(), time.monotonic_ns())

@@ -38,11 +38,12 @@ def make(soak: Soak, failure: str | None) -> dict[str, Any]:
             "events": soak.events, "samples": soak.samples}
 
 
-def text(report: dict[str, Any]) -> str:
-    def row(name: str, *cells: object) -> str:
-        shown = ("-" if cell is None else f"{cell:.0f}" if isinstance(cell, float) else cell for cell in cells)
-        return f"{name:30}" + "".join(f"{cell:>15}" for cell in shown)
+def row(name: str, *cells: object) -> str:
+    shown = ("-" if cell is None else f"{cell:.0f}" if isinstance(cell, float) else cell for cell in cells)
+    return f"{name:30}" + "".join(f"{cell:>15}" for cell in shown)
 
+
+def text(report: dict[str, Any]) -> str:
     lines = [row("pause of the guests", "faults", "under a guest", "p50 ms", "max ms", "others' max ms")]
     lines += [row(kind, *figures.values()) for kind, figures in report["pauses_by_fault"].items()]
     if restarts := [event["restart_ms"] for event in report["events"] if "restart_ms" in event]:

@@ -45,6 +45,11 @@ class Watched(Cluster):
         self.lasting = 0
         self.lasting_lock = threading.Lock()
 
+    @property
+    def volumes(self) -> dict[str, str]:
+        """The LUN of each mount point."""
+        return {MOUNT_POINT: self.lun}
+
     def bring_up(self) -> None:
         super().bring_up()
         if self.target.kind == "tgt":
@@ -125,20 +130,20 @@ class Watched(Cluster):
             require(self.lockds.setdefault(node.name, pids) == pids, f"csvlockd on {node.name} has crashed")
 
     def check(self) -> None:
-        """Unmounts the volume everywhere, and runs csvadm check."""
-        self.at_once(self.nodes, lambda node: adm(node, "umount", MOUNT_POINT))
-        done = self.nodes[-1].run([BIN / "csvadm", "check", self.lun], check=False, timeout=600)
-        require(done.returncode == 0, f"csvadm check exits with {done.returncode}:\n{done.stdout}{done.stderr}")
+        """Unmounts the volumes everywhere, and runs csvadm check."""
+        for point, lun in self.volumes.items():
+            self.at_once(self.nodes, lambda node: adm(node, "umount", point))
+            done = self.nodes[-1].run([BIN / "csvadm", "check", lun], check=False, timeout=600)
+            require(done.returncode == 0,
+                    f"csvadm check of {point} exits with {done.returncode}:\n{done.stdout}{done.stderr}")
 
 
 class Site(Watched):
     """has_pacemaker: Pacemaker restarts the VMs of a dead node. Otherwise the soak does."""
 
-    def __init__(self, has_pacemaker: bool) -> None:
-        super().__init__(Instance.from_environment("soak").name, nodes=4, lun_size="16G", token_ms=None)
+    def __init__(self, has_pacemaker: bool, nodes: int = 4, luns: int = 1) -> None:
+        super().__init__(Instance.from_environment("soak").name, nodes=nodes, luns=luns, lun_size="16G", token_ms=None)
         self.has_pacemaker = has_pacemaker
-        for node in self.nodes:
-            node.variables = {"CSV_QEMU": str(ROOT / "tests" / "soak" / "qemu")}
 
     def sanitize(self, variant: str, reports: Path) -> None:
         """The daemons will be those of build/VARIANT. A process with a finding writes it to REPORTS.PID."""
@@ -160,8 +165,8 @@ class Site(Watched):
             for file in (paths.KERNEL, paths.INITRD):
                 shutil.copy(file, boot)
 
-    def key_of(self, node: Node) -> str:
-        slots = adm(node, "volume", "info", self.lun)["slots"]
+    def key_of(self, node: Node, lun: str | None = None) -> str:
+        slots = adm(node, "volume", "info", lun or self.lun)["slots"]
         return next(slot["pr_key"] for slot in slots if slot["node"] == node.name and slot["state"] == "live")
 
     def revive(self, node: Node) -> None:

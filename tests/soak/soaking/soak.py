@@ -9,6 +9,7 @@ from typing import Any
 
 import havms
 import pacemaker
+from harness.instance import ROOT
 from harness.node import Node
 
 from . import faults, growth, outages, pairs, require
@@ -25,6 +26,8 @@ class Soak:
     def __init__(self, seed: int, seconds: int, kinds: list[faults.Kind], in_pairs: bool, folder: Path) -> None:
         self.seed, self.seconds, self.kinds, self.in_pairs = seed, seconds, kinds, in_pairs
         self.site = Site(has_pacemaker=self.has("death") and not any(kind.breaks_ring for kind in kinds))
+        for node in self.site.nodes:
+            node.variables = {"CSV_QEMU": str(ROOT / "tests" / "soak" / "qemu")}
         self.guests = [Guest(self.site, f"vm{n + 1}", (seed * GUESTS + n) % 2**32, self.site.nodes[n], folder,
                              direct=(seed + n) % 2 == 1) for n in range(GUESTS)]
         self.events: list[dict[str, Any]] = []
