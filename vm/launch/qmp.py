@@ -46,7 +46,7 @@ class Qmp:
     def execute_verbatim(self, command: str, arguments: dict[str, object]) -> Any:
         """For a command whose arguments have underscores."""
         message = {"execute": command, "id": os.urandom(8).hex(), "arguments": arguments}
-        self.sock.sendall(json.dumps(message).encode() + b"\n")
+        self.sock.sendall(json.dumps(message, separators=(",", ":")).encode() + b"\n")
         while True:
             answer = self.read_message()
             if "event" in answer:

@@ -13,6 +13,7 @@ import ctypes
 import errno
 import fcntl
 import os
+import re
 import select
 import socket
 import sys
@@ -33,6 +34,7 @@ from .qmp import Qmp
 from .resolver import check, take
 
 DEVICES = "/machine/peripheral"
+NO_DRIVE = re.compile(r"Property '[^']*\.drive' not found$")
 POLL_S = 1.0  # for a change that causes no event, and between attempts to write a mark
 END_S = 30.0  # how long a start waits for the watcher of the last run
 MOVE_JOB = "csvfs-move-"  # csvadm vm move decides by its own record which files are current
@@ -58,6 +60,7 @@ class Watcher:
         self.monitor = monitor
         self.libc = ctypes.CDLL(None)
         self.inotify: int = self.libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)  # -1: only polling remains
+        self.types_without_drive = {"string"}  # The list of devices also has its own property "type".
         self.roots = self.read_roots()
         self.has_guest = False
         self.job_changed = False
@@ -93,12 +96,20 @@ class Watcher:
         self.libc.inotify_add_watch(self.inotify, entry.handle.encode(), IN_CLOSE_WRITE)
 
     def read_roots(self) -> dict[str, str]:
-        """The top block node of each device that has one. This causes no I/O."""
+        """The top block node of each device that has one. This causes no I/O.
+
+        It runs every second, and QEMU reads its monitor one byte at a time. So it asks as little as it can.
+        """
         roots = {}
         for child in self.monitor.execute("qom-list", path=DEVICES):
-            with contextlib.suppress(LaunchError):
+            if child["type"] in self.types_without_drive:
+                continue
+            try:
                 roots[child["name"]] = self.monitor.execute("qom-get", path=f"{DEVICES}/{child['name']}",
                                                             property="drive")
+            except LaunchError as error:
+                if NO_DRIVE.search(str(error)):  # Otherwise the device may just have been unplugged.
+                    self.types_without_drive.add(child["type"])
         return roots
 
     def find_defined(self, name: str, block: str) -> Entry | None:
