@@ -11,7 +11,7 @@
  * negotiated, QEMU flushes each write); "E <what> <n>" and halt when something is wrong; "DONE" and halt after any
  * input.
  *
- * A slow guest wakes twice a second, and needs at least a second for each record. It takes its first number from the
+ * A slow guest wakes twice a second, and needs at least 4 s for each record. It takes its first number from the
  * time of day, which counts a little faster. So after a restart it writes to other slots than before.
  */
 	.code16
@@ -65,7 +65,7 @@ begin:
 	cmp byte ptr [rests], SLOW
 	jne greet
 	mov eax, dword ptr [TIME_OF_DAY]
-	shr eax, 4
+	shr eax, 6
 	mov dword ptr [first], eax
 	mov al, 0x30			/* stops the PIT, whose slowest rate is 18.2 Hz */
 	out 0x43, al
@@ -109,8 +109,10 @@ acknowledge:
 	inc ebp
 	cmp byte ptr [rests], SLOW
 	jne next_record
+	mov cx, 8
+dawdle:
 	int IRQ4_VECTOR / 4
-	int IRQ4_VECTOR / 4
+	loop dawdle
 	jmp next_record
 
 /*

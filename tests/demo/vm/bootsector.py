@@ -22,7 +22,7 @@ rests = False
 def code(first=0, disks=1, stride=STRIDE, slow=False):
     """The guest, for sector 0 of its first disk; its first record, number `first`, is on disk `first` mod `disks`.
 
-    A slow guest chooses its first number itself, and writes a record every 1 to 2.5 s.
+    A slow guest chooses its first number itself, and writes a record every 4 to 5.5 s.
     """
     sector = bytearray(paths.BOOTSECTOR.read_bytes())
     sector[RESTS_OFFSET] = SLOW if slow else rests

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The soak of many VMs: slow one-sector guests on eight nodes and four volumes, with default timeouts.
 
-Each guest has one thin disk: raw or VHDX, direct or through FUSE. It writes a record every 1 to 2.5 s, and reads it and
+Each guest has one thin disk: raw or VHDX, direct or through FUSE. It writes a record every 4 to 5.5 s, and reads it and
 an older one back. The faults strike one node at a time, in a seeded order:
 
 - `reload`: `csvadm node reload`.
@@ -16,11 +16,12 @@ part, because the monitors of all nodes would have to share this machine's proce
 The soak fails if a command fails, if a guest stops, reads a wrong record, runs twice or boots again on a living node,
 if `csvadm vm list` is wrong, if a daemon crashes or a living node has to mount again, or if a dead node's key is still
 registered when its VMs run elsewhere. At the end, another node must find every acknowledged record of every boot,
-unless the guest has reused its slot, which it does after an hour. `csvadm check` must find no damage.
+unless the guest has reused its slot, which it does after four hours. `csvadm check` must find no damage.
 """
 import itertools
 import json
 import random
+import re
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -29,7 +30,7 @@ from typing import Any
 import daemons
 from commands import adm
 from harness import csvfs, procs, wait_until
-from harness.instance import BIN, MOUNT_POINT
+from harness.instance import BIN, MOUNT_POINT, ROOT
 from harness.node import Node
 from vm import bootsector
 
@@ -48,6 +49,21 @@ QUERIES = ("vm list", "status", "metrics", "lock list vol1", "handle list", "vol
 class CrowdSite(Site):
     def __init__(self) -> None:
         super().__init__(has_pacemaker=False, nodes=NODES, luns=VOLUMES)
+        self.old_limits: dict[Path, str] = {}
+
+    def raise_limits(self) -> None:
+        """Applies the package's sysctl file to the kernel that the nodes share, until down()."""
+        for name, value in re.findall(r"^(\S+) = (\d+)$", (ROOT / "dist" / "csvfs.sysctl").read_text(), re.M):
+            limit = Path("/proc/sys", *name.split("."))
+            if int(old := limit.read_text()) < int(value):
+                self.old_limits[limit] = old
+                limit.write_text(value)
+
+    def down(self) -> None:
+        super().down()
+        while self.old_limits:
+            limit, old = self.old_limits.popitem()
+            limit.write_text(old)
 
     @property
     def volumes(self) -> dict[str, str]:
@@ -60,6 +76,7 @@ class CrowdSite(Site):
             csvfs.csvadm(node, ["mount", lun, point, "-o", f"log={node.dir}/csvfs-{Path(point).name}.log"])
 
     def bring_up(self) -> None:
+        self.raise_limits()
         super().bring_up()
         for point, lun in list(self.volumes.items())[1:]:
             adm(self.nodes[-1], "format", lun, "--name", Path(point).name, "--cluster", self.instance.name)

@@ -11,7 +11,7 @@ from vm.seriallog import RECORD, SerialLog
 
 from . import require
 
-POLL_S = 0.5
+POLL_S = 1
 # The format, and whether the disk is direct. Five kinds meet every node and every volume.
 DISKS = (("raw", False), ("raw", True), ("vhdx", False), ("raw", True), ("vhdx", True))
 
@@ -63,12 +63,13 @@ class SlowGuest:
     def __init__(self, number: int, node: Node, volume: str, folder: Path) -> None:
         self.name, self.node, self.volume = f"vm{number + 1:03}", node, volume
         self.format, self.direct = DISKS[number % len(DISKS)]
-        self.stem = f"{volume}/{self.name}"
+        self.stem = f"{volume}/vms/{self.name}/{self.name}"
         self.disk, = containers.files_of(self.stem, self.format)
         self.log = SlowLog(folder / f"{self.name}.log")
         self.verified = 0
 
     def create(self, code: Path) -> None:
+        self.node.run(["mkdir", "-p", Path(self.stem).parent])
         containers.make_disk(self.node, self.stem, self.format, bootsector.DISK_SIZE, code)
         adm(self.node, "vm", "create", self.name, "--memory", "16M", "--accel", "tcg", "--disk", self.disk,
             *["--direct"] * self.direct)
