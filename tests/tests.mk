@@ -64,6 +64,12 @@ $(BUILD)/bin/bare-fuse: $(BUILD)/obj/tests/bench/bare/bare-fuse.o
 $(BUILD)/bin/virtio-load $(BUILD)/bin/bare-ring: $(BUILD)/bin/%: $(BUILD)/obj/tests/bench/virtio/%.o
 	$(call link,$^ -luring)
 
+# Both ends of make bench-session.
+$(BUILD)/bin/session-load: $(BUILD)/obj/tests/bench/session/session-load.o $(LIB_A)
+	$(call link,$^ $(LIBS_LIB))
+$(BUILD)/bin/instant-target: $(BUILD)/obj/tests/bench/session/instant-target.o
+	$(call link,$^)
+
 # The programs of one folder: tests-unit, tests-sim, tests-crash, tests-fuzz.
 FOLDERS := unit sim crash fuzz
 $(foreach folder,$(FOLDERS),$(eval tests-$(folder): $(filter $(BUILD)/tests/$(folder)/%,$(TESTS))))
@@ -127,7 +133,8 @@ PARTS_check-rest = clang="cmd:make -s WERROR=-Werror CC=$(CLANG) BUILD=build/cla
 	more-cluster="pytest:tests/cluster -m 'not safety' $(call left_out,$(SLOW_CLUSTER))" \
 	guest=pytest:tests/demo soak=pytest:tests/soak/test_judges.py
 build-check-rest: build-common
-	@$(STRICT) tests-sim $(FULL_FUZZ) $(addprefix build/bin/,lock-bench bare-fuse bare-ring virtio-load) build/lib/mutex-profile.so
+	@$(STRICT) tests-sim $(FULL_FUZZ) $(addprefix build/bin/,lock-bench bare-fuse bare-ring virtio-load session-load instant-target) \
+		build/lib/mutex-profile.so
 	@$(STRICT) VARIANT=asan tests-unit tests-fuzz
 	@tests/demo/guest/build-agent
 
@@ -364,6 +371,11 @@ bench-idle: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/bench/idle-disks $(ARGS)
 
+.PHONY: bench-session
+bench-session: setup-bench
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/session-load $(BUILD)/bin/instant-target
+	@tests/bench/iscsi-session $(ARGS)
+
 # The pauses and the throughput of redirected I/O.
 bench-redirect: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
@@ -436,6 +448,7 @@ help::
 	@echo "make bench-clones clones, checkpoints and backups, beside XFS and a qcow2 overlay"
 	@echo "make bench-views  VHD and VHDX through their raw view, beside a raw image and QEMU's own drivers"
 	@echo "make bench-idle   the threads and memory of 100 idle direct disks"
+	@echo "make bench-session what one libiscsi session costs and can carry"
 	@echo "make bench-redirect the pauses when a storage cable is pulled and plugged in, and throughput through a relay"
 	@echo "make bench-failover how long Pacemaker takes to restart the VM of a dead node"
 	@echo "make bench-pauses how long writers pause in each kind of outage, with default timeouts"
