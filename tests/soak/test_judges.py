@@ -13,7 +13,8 @@ import pytest
 
 from soaking import SoakFailed, faults, growth, outages, pairs, report
 from soaking.guestlog import GuestLog
-from vm import paths
+from soaking.slowguest import SlowLog
+from vm import bootsector, paths
 
 SEED, SECTOR, SIZE = "7", 512, 16 << 20
 ROUNDS = 330  # the first zones are zeroed by then
@@ -260,3 +261,33 @@ def test_report_has_the_longest_pauses_of_each_fault():
               for kind, own, others in [("flap&kill", 9, None), ("kill&cut", 5, 2), ("kill&death", 30, 7)]]
     assert {name: (row["max_ms"], row["others_max_ms"]) for name, row in report.by_fault(events).items()} == {
         "flap": (9, None), "kill": (9, 2), "cut": (5, 2), "death": (30, 7)}
+
+
+def slow_log(tmp_path, text, boots=1):
+    (tmp_path / "vm001.log").write_text(text.replace(",", "\n") + "\n")
+    log = SlowLog(tmp_path / "vm001.log")
+    log.allowed_boots = boots
+    log.wait_until(lambda log: log.lines, 10, "line")
+    log.close()
+    log.read()
+    return log
+
+
+@pytest.mark.parametrize("lines, text", [("BOOT 0,R 7 0,E differs 8", "reports: differs 8"),
+                                         ("BOOT 0,R 7 0,BOOT 0", "has booted again"),
+                                         ("BOOT 0,R 7 0,R 8 0,R 8 0", "record 8 follows 8")])
+def test_bad_log_of_a_slow_guest_fails(tmp_path, lines, text):
+    with pytest.raises(SoakFailed, match=text):
+        slow_log(tmp_path, lines)
+
+
+def test_records_from_before_a_death_are_verified(tmp_path):
+    """The second boot reuses the slot of record 7, and may have reused that of record 8."""
+    again = 7 + bootsector.SLOTS
+    log = slow_log(tmp_path, f"BOOT 0,R 7 0,R 8 0,R 9 0,R 10 0,R 1,BOOT 0,R {again} 0", boots=2)
+    assert sorted(log.surviving()) == [9, 10, again]
+    with open(tmp_path / "disk", "wb") as disk:
+        for number in (10, again):
+            disk.seek(bootsector.offset(number))
+            disk.write(bootsector.record(number))
+    assert bootsector.lost(tmp_path / "disk", log.surviving()) == [9]

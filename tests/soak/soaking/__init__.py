@@ -11,6 +11,8 @@ growth    memory and descriptors of the daemons
 soak      the course of a run
 report    the table and the JSON file
 
+crowd, slowguest, census and crowdreport are a second soak, of many small guests. crowd.py describes it.
+
 Two Linux guests run on four nodes of the test bed, with the default settings of csvfs and corosync. tgt is set up
 as the manual says, and LIO keeps its defaults. One guest has a thin raw disk, a qcow2 disk and a dynamic VHDX. The
 other has two raw disks and a VHDX, all of them direct. With an odd seed, that one is the first guest, which meets

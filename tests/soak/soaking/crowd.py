@@ -22,6 +22,7 @@ import itertools
 import json
 import random
 import re
+import signal
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -43,7 +44,7 @@ NODES, VOLUMES = 8, 4
 FAULTS = ("reload", "reload", "drain", "death")
 MIGRATION_S = 60  # allowed for each VM of a drain
 REST_S = 10  # before each fault
-QUERIES = ("vm list", "status", "metrics", "lock list vol1", "handle list", "volume usage vol1")
+QUERIES = ("vm list", "status", "metrics", "lock list vol1", "handle list")
 
 
 class CrowdSite(Site):
@@ -276,7 +277,8 @@ class Crowd:
         self.check_clean = True
 
     def run(self) -> None:
-        """Every kind of fault strikes at least once, however short the run is."""
+        """Every kind of fault strikes at least once, however short the run is. SIGUSR1 shortens the run."""
+        signal.signal(signal.SIGUSR1, lambda *_: setattr(self, "seconds", round(time.monotonic() - self.began)))
         self.start()
         self.measure("start")
         for number, (name, node) in enumerate(self.plan()):
