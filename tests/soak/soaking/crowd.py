@@ -18,6 +18,7 @@ if `csvadm vm list` is wrong, if a daemon crashes or a living node has to mount 
 registered when its VMs run elsewhere. At the end, another node must find every acknowledged record of every boot,
 unless the guest has reused its slot, which it does after four hours. `csvadm check` must find no damage.
 """
+import contextlib
 import itertools
 import json
 import random
@@ -79,6 +80,10 @@ class CrowdSite(Site):
     def bring_up(self) -> None:
         self.raise_limits()
         super().bring_up()
+        # An array has its own processors. Here the kernel would give the target no more time than any one guest.
+        for pid in self.target.pids():
+            with contextlib.suppress(OSError):
+                Path(f"/proc/{pid}/autogroup").write_text("-15")
         for point, lun in list(self.volumes.items())[1:]:
             adm(self.nodes[-1], "format", lun, "--name", Path(point).name, "--cluster", self.instance.name)
         self.mount_others(self.nodes[-1])
