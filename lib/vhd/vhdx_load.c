@@ -5,6 +5,10 @@
 #include "lib/base/crc32c.h"
 #include "lib/vhd/vhdx.h"
 
+/* Each read costs a round trip, so the creator is read with both headers, and both region tables together. */
+#define START_LEN (VHDX_HEADER_OFF(1) + VHD_PAGE)
+static_assert(VHDX_REGIONS_OFF(1) == VHDX_REGIONS_OFF(0) + VHDX_TABLE_LEN && 2 * VHDX_TABLE_LEN <= START_LEN);
+
 const struct csv_vhd_id vhdx_table_region = { { 0x2d, 0xc2, 0x77, 0x66, 0xf6, 0x23, 0x42, 0x00, 0x9d, 0x64, 0x11, 0x5e,
 						0x9b, 0xfd, 0x4a, 0x08 } };
 const struct csv_vhd_id vhdx_metadata_region = { { 0x8b, 0x7c, 0xa2, 0x06, 0x47, 0x90, 0x4b, 0x9a, 0xb8, 0xfe, 0x57,
@@ -23,13 +27,12 @@ static bool is_good(const uint8_t *p, const char *tag, size_t len)
 	return has_tag(p, tag) && get_le32(p + VHDX_CHECKSUM) == vhdx_checksum(p, len);
 }
 
-static enum csv_err choose_header(struct csv_vhd *d, struct csv_why *why)
+static enum csv_err choose_header(struct csv_vhd *d, const uint8_t *start, struct csv_why *why)
 {
-	uint8_t headers[2][VHD_PAGE];
+	const uint8_t *headers[2] = { start + VHDX_HEADER_OFF(0), start + VHDX_HEADER_OFF(1) };
 	bool good[2];
 
 	for (unsigned slot = 0; slot < 2; slot++) {
-		TRY(vhd_pread(d, headers[slot], VHD_PAGE, VHDX_HEADER_OFF(slot), why));
 		good[slot] = is_good(headers[slot], "head", VHD_PAGE);
 		if (!good[slot])
 			d->h.bad_copy = slot ? "second header" : "first header";
@@ -57,12 +60,15 @@ static enum csv_err add_region(struct csv_vhd *d, uint64_t off, uint64_t len, co
 	return vhd_add_area(d, off, len, name, why);
 }
 
-static enum csv_err load_header(struct csv_vhd *d, struct csv_why *why)
+static enum csv_err load_header(struct csv_vhd *d, uint8_t *buf, struct csv_why *why)
 {
 	const uint8_t *header = d->h.vhdx.header;
 
+	TRY(vhd_pread(d, buf, START_LEN, 0, why));
+	vhd_from_utf16(buf + strlen(VHDX_FILE_TAG), 2 * (sizeof(d->h.creator) - 1), false, d->h.creator,
+		       sizeof(d->h.creator));
 	TRY(vhd_add_area(d, 0, MIB, "header section", why));
-	TRY(choose_header(d, why));
+	TRY(choose_header(d, buf, why));
 	if (get_le16(header + HEADER_VERSION) != 1)
 		return vhd_fail(d, why, CSV_FEATURE, "", "the VHDX has the unknown version %u",
 				get_le16(header + HEADER_VERSION));
@@ -95,13 +101,12 @@ static enum csv_err load_region(struct csv_vhd *d, const uint8_t *entry, struct 
 	return add_region(d, off, len, table ? "block table" : metadata ? "metadata region" : "optional region", why);
 }
 
-static enum csv_err load_regions(struct csv_vhd *d, uint8_t *const tables[2], struct csv_why *why)
+static enum csv_err load_regions(struct csv_vhd *d, uint8_t *buf, struct csv_why *why)
 {
-	const uint8_t *table = tables[0];
+	const uint8_t *tables[2] = { buf, buf + VHDX_TABLE_LEN }, *table = tables[0];
 	uint32_t count;
 
-	for (unsigned slot = 0; slot < 2; slot++)
-		TRY(vhd_pread(d, tables[slot], VHDX_TABLE_LEN, VHDX_REGIONS_OFF(slot), why));
+	TRY(vhd_pread(d, buf, 2 * VHDX_TABLE_LEN, VHDX_REGIONS_OFF(0), why));
 	if (!is_good(table, "regi", VHDX_TABLE_LEN)) {
 		table = tables[1];
 		d->h.bad_copy = "first region table";
@@ -122,24 +127,25 @@ static enum csv_err load_regions(struct csv_vhd *d, uint8_t *const tables[2], st
 	return CSV_OK;
 }
 
+static enum csv_err load_header_section(struct csv_vhd *d, uint8_t *buf, struct csv_why *why)
+{
+	TRY(load_header(d, buf, why));
+	/* The log can change everything that is read from here on. */
+	TRY(vhdx_log_load(d, why));
+	return load_regions(d, buf, why);
+}
+
 enum csv_err vhdx_load(struct csv_vhd *d, uint64_t file_size, struct csv_why *why)
 {
-	uint8_t creator[2 * (sizeof(d->h.creator) - 1)], *tables[2];
 	enum csv_err err;
+	uint8_t *buf;
 
 	if (file_size > VHD_FILE_MAX)
 		return vhd_fail(d, why, CSV_FEATURE, "", "the file is longer than %llu TiB", VHD_FILE_MAX >> 40);
 	d->h.end = file_size;
-	TRY(vhd_pread(d, creator, sizeof(creator), strlen(VHDX_FILE_TAG), why));
-	vhd_from_utf16(creator, sizeof(creator), false, d->h.creator, sizeof(d->h.creator));
-	TRY(load_header(d, why));
-	/* The log can change everything that is read from here on. */
-	TRY(vhdx_log_load(d, why));
-	for (unsigned slot = 0; slot < 2; slot++)
-		tables[slot] = malloc(VHDX_TABLE_LEN);
-	err = tables[0] && tables[1] ? load_regions(d, tables, why) : vhd_no_memory(why);
-	free(tables[0]);
-	free(tables[1]);
+	buf = aligned_alloc(VHD_PAGE, START_LEN);
+	err = buf ? load_header_section(d, buf, why) : vhd_no_memory(why);
+	free(buf);
 	TRY(err);
 	TRY(vhdx_meta_load(d, why));
 	d->h.entries = vhd_entries_for(d, d->h.size);

@@ -44,7 +44,8 @@ static const struct {
 };
 
 struct metadata {
-	uint8_t table[VHDX_TABLE_LEN];
+	/* The items usually follow the table, so one read has them too.  The region is at least 1 MiB long. */
+	uint8_t table[VHDX_TABLE_LEN + VHD_PAGE];
 	uint8_t *entries[ITEMS]; /* into the table; NULL if the item is absent */
 	uint64_t others_end;	 /* of all items but the locator, within the region */
 };
@@ -137,16 +138,15 @@ static enum csv_err load_items(struct csv_vhd *d, const struct metadata *m, stru
 {
 	struct vhd_head *h = &d->h;
 	uint64_t first_off = h->vhdx.meta_off + VHDX_TABLE_LEN;
-	uint8_t values[LOCATOR][VALUE_MAX], first[VHD_PAGE];
+	const uint8_t *first = m->table + VHDX_TABLE_LEN;
+	uint8_t values[LOCATOR][VALUE_MAX];
 	uint32_t flags;
 
-	/* The items usually follow the table, so one read has them all.  The region is at least 1 MiB long. */
-	TRY(vhd_pread(d, first, sizeof(first), first_off, why));
 	for (unsigned item = 0; item < LOCATOR; item++) {
 		uint64_t off = 0;
 
 		TRY(find_item(d, m, item, &off, why));
-		if (lies_below(off - first_off, items[item].len, sizeof(first)))
+		if (lies_below(off - first_off, items[item].len, VHD_PAGE))
 			memcpy(values[item], first + (off - first_off), items[item].len);
 		else
 			TRY(vhd_pread(d, values[item], items[item].len, off, why));
@@ -310,7 +310,7 @@ static enum csv_err inherit_items(struct csv_vhd *d, struct metadata *m, struct 
 		memset(entry_at(m, count), 0, ENTRY_SIZE);
 		put_le16(m->table + TABLE_COUNT, count);
 	}
-	TRY(vhdx_change(d, m->table, sizeof(m->table), d->h.vhdx.meta_off, why));
+	TRY(vhdx_change(d, m->table, VHDX_TABLE_LEN, d->h.vhdx.meta_off, why));
 	return d->ndirty ? vhd_commit(d, why) : CSV_OK;
 }
 
