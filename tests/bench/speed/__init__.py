@@ -27,8 +27,7 @@ The rows, their storage, and what they are compared with:
 - `backup`: Test bed. A writer and a reader on separate images.
 - `create*`, `open`, `unlink`, `stat`, `list`, `lock*`: Test bed. The last release.
 - `stall`: Test bed. The same guest without the creates or the delete, and with them on another node.
-- `move-pause`, `move-step`, `move-views`: Three nodes, LUN in memory. Plain files in memory, the last release, and
-  raw images.
+- `move-pause`, `move-step`, `move-views`: Three nodes, LUN in memory. Plain files in memory and the last release.
 
 - Storage. A local volume is a fully written file in `--dir`, mounted with `lock=local,nodiscard`. On the test bed,
   each build has two nodes, a thin LUN and the default mount options. All I/O on images is direct.

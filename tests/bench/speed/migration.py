@@ -88,9 +88,10 @@ def pause(stage: Stage) -> Iterator[Case]:
 
 
 def pause_on_views(stage: Stage) -> Iterator[Case]:
-    ours = stage.bed[THIS]
-    yield migrating(stage, ours, "raw", stopped_guest(stage, ours, "raw", False), [])
-    yield migrating(stage, ours, "VHDX", stopped_guest(stage, ours, "vhdx", False, "vhdx"), [f"{THIS}, raw"])
+    yield migrating(stage, stage.bed[FILE], "", stopped_guest(stage, stage.bed[FILE], "views", False), [])
+    for variant, kind in (("raw", "raw"), ("VHDX", "vhdx")):
+        for each in stage.having(*BUILDS):
+            yield migrating(stage, each, variant, stopped_guest(stage, each, kind, False, kind), [FILE])
 
 
 def step(stage: Stage) -> Iterator[Case]:
@@ -112,5 +113,5 @@ ROWS = [
     Row("move-pause", "A guest's silence in a migration, 4 disks", pause, None, ("pause_ms",), ("pause_ms", "step_ms")),
     Row("move-step", "The storage step, 4 disks", step, None, ("step_p99_ms",),
         ("step_p99_ms", "step_ms", "journal_ms")),
-    Row("move-views", "The silence on 4 views", pause_on_views, None, ("pause_ms",), ("pause_ms",)),
+    Row("move-views", "The silence on 4 raw images or views", pause_on_views, None, ("pause_ms",), ("pause_ms",)),
 ]
