@@ -149,6 +149,30 @@ static bool hold_if_suspended(struct lockreq *q)
 	return suspended;
 }
 
+static enum csv_err bring_home_body(struct csv_freq *r)
+{
+	TRY(freq_hold_volume(r));
+	TRY(freq_missing(r));
+	return csv_handoffs_bring_home(r->m->handoffs, r->ref.ino);
+}
+
+/*
+ * QEMU unlocks a disk that a handoff will take.  Once it has stopped writing one, the destination asks for the inodes
+ * of all, one after the other.  They are written home together now, so that their locks can go without I/O.
+ */
+static void make_way(struct csv_mount *m, const struct csv_brl *unlocked)
+{
+	bool stops = unlocked->start <= QEMU_WRITES && unlocked->end >= QEMU_WRITES;
+	struct csv_freq *r = stops ? freq_new_own(m, bring_home_body) : NULL;
+
+	csv_ranges_offer(m->ranges, unlocked->ino, unlocked->gen);
+	if (!r)
+		return;
+	r->ref.ino = unlocked->ino;
+	r->slow = r->optional = true;
+	freq_start(r);
+}
+
 static void done(struct csv_range_req *range, enum csv_err err)
 {
 	struct lockreq *q = csv_list_entry(range, struct lockreq, range);
@@ -164,7 +188,7 @@ static void done(struct csv_range_req *range, enum csv_err err)
 		csv_handoffs_want(m->handoffs, range->brl.ino, q->vm);
 	if (!q->test && err == CSV_OK && range->brl.type == F_UNLCK && m->handoffs &&
 	    csv_handoffs_is_leaving(m->handoffs, range->brl.ino))
-		csv_ranges_offer(m->ranges, range->brl.ino, range->brl.gen);
+		make_way(m, &range->brl);
 	if (q->test && (err == CSV_OK || err == CSV_LOCKED))
 		reply_test(q, err);
 	else

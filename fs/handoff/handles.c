@@ -245,6 +245,13 @@ static void state(void *arg, struct csv_iref image, enum csv_handle_state s, uin
 			tell(m, h, s, epoch);
 }
 
+static void load_view(void *arg, struct csv_iref image)
+{
+	struct csv_mount *m = arg;
+
+	m->view_ops->load_ahead(m, image);
+}
+
 static enum csv_err quiet(void *arg, const struct csv_iref *images, unsigned n, uint64_t until_ns)
 {
 	struct csv_mount *m = arg;
@@ -275,6 +282,7 @@ enum csv_err csv_mount_handoffs_open(struct csv_mount *m)
 					.claim = claim,
 					.last_io = last_io,
 					.opened = opened,
+					.load_view = load_view,
 					.quiet = quiet,
 					.arg = m };
 	enum csv_err err;

@@ -57,6 +57,8 @@ struct csv_handoffs_cfg {
 	void (*ranges)(void *arg, struct csv_iref image, bool gone);
 	/* Requests the delegation of the image's byte-range locks, if a handle has it open. */
 	void (*claim)(void *arg, struct csv_iref image);
+	/* Starts to load the tables of the image's raw view, if that is open.  It may be NULL. */
+	void (*load_view)(void *arg, struct csv_iref image);
 	/* This one blocks, and may be NULL.  The gates are closed: brings what raw views have in memory into the images. */
 	enum csv_err (*quiet)(void *arg, const struct csv_iref *images, unsigned n, uint64_t until_ns);
 	void *arg;
@@ -113,6 +115,8 @@ void csv_handoffs_want(struct csv_handoffs *hs, uint64_t ino, const char *vm);
 
 /* This node is the source of an undecided handoff of the image. */
 bool csv_handoffs_is_leaving(struct csv_handoffs *hs, uint64_t ino);
+/* Writes the inodes of all that handoff's images home.  It blocks, and the caller holds volume.0. */
+enum csv_err csv_handoffs_bring_home(struct csv_handoffs *hs, uint64_t ino);
 /* A lease of this image may be taken here by the usual rules: no undecided handoff has it (H3). */
 bool csv_handoffs_may_take(struct csv_handoffs *hs, uint64_t ino);
 /* A handoff of this image to us is prepared. */

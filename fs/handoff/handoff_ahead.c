@@ -80,13 +80,11 @@ static void fetch_inode(struct csv_handoffs *hs, struct ho_bundle *b, unsigned i
 {
 	enum csv_mode has = csv_locks_mode(hs->cfg.locks, csv_res(CSV_RES_INODE, b->file[i].ref.ino));
 
+	if (hs->cfg.load_view)
+		hs->cfg.load_view(hs->cfg.arg, b->file[i].ref);
 	b->file[i].fetch = csv_ho_op_new(hs, b, i, i + 1, CSV_RES_INODE, has < CSV_PR ? CSV_PW : CSV_PR, read_inode);
 }
 
-/*
- * With a delegation our QEMU's write lock, and so the request for the commit, waits for no message.  That request must
- * not overtake the source's last release, or the source would abort the handoff.
- */
 static void claim_ranges(struct csv_handoffs *hs, struct ho_bundle *b)
 {
 	for (unsigned i = 0; b->released && i < b->nfiles; i++)
@@ -95,12 +93,14 @@ static void claim_ranges(struct csv_handoffs *hs, struct ho_bundle *b)
 
 void csv_ho_fetch_released(struct csv_handoffs *hs, struct ho_bundle *b, uint64_t ino)
 {
+	csv_pulls_hold_back(hs, b, ino != CSV_HO_RELEASED_ALL);
 	if (!b->armed || csv_volume_pin(hs->cfg.locks, csv_ho_now_ns(hs)) != CSV_OK)
 		return;
 	b->released = ino == CSV_HO_RELEASED_ALL;
 	claim_ranges(hs, b);
 	for (unsigned i = 0; i < b->nfiles; i++) {
 		if (b->file[i].ref.ino == ino) {
+			hs->cfg.claim(hs->cfg.arg, b->file[i].ref);
 			stop_fetching(&b->file[i]);
 			fetch_inode(hs, b, i);
 		}

@@ -50,6 +50,8 @@ struct ho_bundle {
 	bool over;	     /* decided and finished */
 	uint64_t back_ns;    /* the source: when it had them again; 0: they were not away */
 	bool wanted;	     /* the guest is here: `mutex` */
+	bool holding;	     /* a request for the commit would be held back: `mutex` */
+	uint64_t held_ns;    /* since when one is; 0: there is none.  `mutex` */
 	uint64_t needed_ns;  /* when somebody here last had or opened one of its images: `mutex` */
 	uint32_t vol, parts; /* which of the bundle's volumes this is, 0: the deciding one; how many others there are */
 	bool asked, runs;    /* another volume: a first write waits for the run mark; it is durable */
@@ -197,6 +199,11 @@ void csv_ho_lost_answer(struct csv_handoffs *hs, const struct csv_msg_look *ques
 /* ---- pull.c ---- */
 /* Once a second, and when something has changed for those who wait. Of the thread. */
 void csv_pulls_look(struct csv_handoffs *hs, bool armed);
+/*
+ * With a delegation our QEMU's write lock waits for no message.  Its request for the commit must not overtake the
+ * source's last release, or the source would abort the handoff.  So it is held back from the first release to the last.
+ */
+void csv_pulls_hold_back(struct csv_handoffs *hs, struct ho_bundle *b, bool hold);
 /* Of the source, when a handoff is prepared: what the commit would have to read is read now, as the guest runs on. */
 void csv_ho_warm(struct csv_handoffs *hs, struct ho_bundle *b);
 /* handoff_lun.c: pass-through disks; why and err are filled in by the first two. */

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "fs/handoff/handoff_int.h"
+#include "fs/journal/journal.h"
 #include "fs/lease/lease_move.h"
 #include "fs/lock/run.h"
 
@@ -103,19 +104,33 @@ void csv_handoffs_closed(struct csv_handoffs *hs, uint64_t ino, uint64_t last_io
 	pthread_mutex_unlock(&hs->mutex);
 }
 
-bool csv_handoffs_is_leaving(struct csv_handoffs *hs, uint64_t ino)
+static unsigned leaving_inodes(struct csv_handoffs *hs, uint64_t ino, struct csv_res *inodes)
 {
-	struct csv_list *pos;
-	bool leaving = false;
+	unsigned n = 0;
 
 	pthread_mutex_lock(&hs->mutex);
-	csv_list_for_each(pos, &hs->bundles) {
-		const struct ho_bundle *b = csv_list_entry(pos, struct ho_bundle, link);
-
-		leaving |= b->undecided && b->src.slot == hs->cfg.fs->slot && csv_ho_has(b, ino);
+	csv_list_each(const struct ho_bundle, b, &hs->bundles, link) {
+		if (!b->undecided || b->src.slot != hs->cfg.fs->slot || !csv_ho_has(b, ino))
+			continue;
+		for (n = 0; n < b->nfiles; n++)
+			inodes[n] = csv_res(CSV_RES_INODE, b->file[n].ref.ino);
 	}
 	pthread_mutex_unlock(&hs->mutex);
-	return leaving;
+	return n;
+}
+
+bool csv_handoffs_is_leaving(struct csv_handoffs *hs, uint64_t ino)
+{
+	struct csv_res inodes[CSV_HO_FILES_MAX];
+
+	return leaving_inodes(hs, ino, inodes) > 0;
+}
+
+enum csv_err csv_handoffs_bring_home(struct csv_handoffs *hs, uint64_t ino)
+{
+	struct csv_res inodes[CSV_HO_FILES_MAX];
+
+	return csv_journal_sync_many(hs->cfg.fs, inodes, leaving_inodes(hs, ino, inodes));
 }
 
 bool csv_handoffs_may_return(struct csv_handoffs *hs, uint64_t ino, const char *vm)

@@ -25,6 +25,7 @@
 #define RETURN_NS 120000000000ull
 #define VAIN_NS 5000000000ull	/* who has waited for nothing opens its next disk sooner than that */
 #define UNUSED_NS 3000000000ull /* no open image for so long: QEMU has ended, not just opened it once more */
+#define HELD_NS 5000000000ull	/* then the source is asked, and aborts if it still has a write lock */
 
 struct pull {
 	struct csv_list link;
@@ -150,12 +151,40 @@ void csv_handoffs_want(struct csv_handoffs *hs, uint64_t ino, const char *vm)
 		if (!(b->implicit || b->monitored || (b->launched && !vm)) || !b->armed || b->wanted ||
 		    !csv_ho_has(b, ino) || (vm && strcmp(vm, b->taker)))
 			continue;
+		if (b->holding) {
+			b->held_ns = b->held_ns ? b->held_ns : csv_ho_now_ns(hs);
+			continue;
+		}
 		b->wanted = found = true;
 		memcpy(id, b->id, sizeof(id));
 	}
 	pthread_mutex_unlock(&hs->mutex);
 	if (found)
 		ask(hs, CSV_HO_REQ_COMMIT, id, (struct csv_iref){ 0 });
+}
+
+void csv_pulls_hold_back(struct csv_handoffs *hs, struct ho_bundle *b, bool hold)
+{
+	bool due;
+
+	pthread_mutex_lock(&hs->mutex);
+	due = !hold && b->held_ns && b->armed;
+	b->holding = hold;
+	b->held_ns = hold ? b->held_ns : 0;
+	b->wanted |= due;
+	pthread_mutex_unlock(&hs->mutex);
+	if (due)
+		ask(hs, CSV_HO_REQ_COMMIT, b->id, (struct csv_iref){ 0 });
+}
+
+static bool has_held_too_long(struct csv_handoffs *hs, const struct ho_bundle *b)
+{
+	bool late;
+
+	pthread_mutex_lock(&hs->mutex);
+	late = b->held_ns && csv_ho_now_ns(hs) > b->held_ns + HELD_NS;
+	pthread_mutex_unlock(&hs->mutex);
+	return late;
 }
 
 /* From the moment at which it is given up nothing is opened by it any more. */
@@ -204,7 +233,6 @@ static void look_at_bundle(struct csv_handoffs *hs, struct ho_bundle *b)
 void csv_pulls_look(struct csv_handoffs *hs, bool changed)
 {
 	bool due = csv_ho_now_ns(hs) >= hs->pull_ns + LOOK_NS;
-	struct csv_list *pos;
 
 	if (!due && !changed)
 		return;
@@ -212,6 +240,9 @@ void csv_pulls_look(struct csv_handoffs *hs, bool changed)
 	if (!due)
 		return;
 	hs->pull_ns = csv_ho_now_ns(hs);
-	csv_list_for_each(pos, &hs->bundles)
-		look_at_bundle(hs, csv_list_entry(pos, struct ho_bundle, link));
+	csv_list_each(struct ho_bundle, b, &hs->bundles, link) {
+		if (has_held_too_long(hs, b))
+			csv_pulls_hold_back(hs, b, false);
+		look_at_bundle(hs, b);
+	}
 }

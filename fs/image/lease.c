@@ -47,7 +47,7 @@ enum csv_err freq_lease(struct csv_freq *r)
 	if (err == CSV_OK && r->leasing) /* home, where others find whose it is (csv_lease_peek) */
 		err = csv_journal_sync_res(&r->m->fs, csv_res(CSV_RES_LEASE, r->attr.ref.ino));
 	r->leasing = err == CSV_WAIT;
-	if (r->lease)
+	if (r->lease && !(held && r->view.node))
 		r->m->view_ops->doubt(r->m->views, r->attr.ref.ino);
 	if (err == CSV_LEASED)
 		csv_warn("inode %llu, process %u of VM %s: open for writing refused: %s",

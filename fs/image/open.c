@@ -179,7 +179,8 @@ static enum csv_err finish_open(struct csv_freq *r, bool writes_image, bool uses
 	err = handle_make(r, r->attr.ref, uses);
 	if (writes_image) {
 		csv_handle_unreserve(r->m->handles);
-		r->m->view_ops->doubt(r->m->views, r->attr.ref.ino);
+		if (!r->view.node || r->u.open.shared)
+			r->m->view_ops->doubt(r->m->views, r->attr.ref.ino);
 	}
 	return err == CSV_OK && r->view.node ? r->m->view_ops->attach(r) : err;
 }

@@ -20,6 +20,7 @@ struct csv_view_ops {
 	freq_body read, write, flush, fallocate, seek;
 	void (*doubt)(struct csv_views *views, uint64_t ino);
 	bool (*translates)(const struct csv_view *v);
+	void (*load_ahead)(struct csv_mount *m, struct csv_iref image);
 	enum csv_err (*quiet)(struct csv_mount *m, const struct csv_iref *images, unsigned n, uint64_t until_ns);
 	enum csv_err (*shadow_make)(struct csv_vhd_file *base, const void *page, struct csv_vhd_shadow *shadow);
 	void (*shadow_drop)(struct csv_vhd_file *base, void *id);

@@ -8,11 +8,16 @@
  * A reader's tables are valid if the lease had no holder when it loaded them, and no writer has come since.  A writer
  * on another node shows itself by taking the inode's lock away.  While there is one, each request loads the headers
  * again.
+ *
+ * That would lengthen the guest's pause in a handoff, so there is a third case.  Every write needs the inode's lock, so
+ * no other node writes while this one has it in PW or EX.  Tables that were loaded then are `undisturbed` until the
+ * lock goes down or the container gets a writer here.  The destination loads them ahead, and keeps them as the owner.
  */
 #include <stdlib.h>
 
 #include "fs/handoff/handoff.h"
 #include "fs/lease/lease.h"
+#include "fs/lock/cache.h"
 #include "fs/view/view_int.h"
 
 static uint64_t handoff_of(struct csv_mount *m, struct csv_iref container)
@@ -53,6 +58,7 @@ bool csv_view_translates(const struct csv_view *v)
 static void forget(struct csv_view *v, bool writable)
 {
 	v->valid_at = 0;
+	v->undisturbed = false;
 	if (writable)
 		v->top->writable = true; /* first, because a merge may write as soon as the engine lets it */
 	csv_vhd_forget(v->disk, writable);
@@ -61,6 +67,14 @@ static void forget(struct csv_view *v, bool writable)
 }
 
 /* ---- the owner ---- */
+
+static void allow_writes(struct csv_view *v)
+{
+	v->valid_at = 0;
+	v->undisturbed = v->top->announced = false;
+	v->top->writable = true;
+	csv_vhd_allow_writes(v->disk);
+}
 
 enum csv_err view_own(struct csv_view *v, struct csv_why *why)
 {
@@ -72,7 +86,10 @@ enum csv_err view_own(struct csv_view *v, struct csv_why *why)
 		return csv_fail(why, CSV_IO, "close the disk and open it again", "earlier writes have been lost");
 	pthread_mutex_lock(&v->loading);
 	if (!v->owned) {
-		forget(v, true);
+		if (v->undisturbed && view_is_valid(v))
+			allow_writes(v);
+		else
+			forget(v, true);
 		err = view_note_size(v, why);
 		if (err != CSV_OK)
 			forget(v, false);
@@ -109,11 +126,25 @@ enum csv_err view_disown(struct csv_view *v, bool settle, bool force, struct csv
 
 /* ---- readers ---- */
 
-/* LEASED: the container may have a writer. */
+/* Whether a handle may write the container without the engine.  A later one raises `doubts`. */
+static bool has_plain_writer(struct csv_mount *m, struct csv_iref container)
+{
+	csv_handle_each_of_inode(h, m->handles, container.ino)
+		if (h->writable && (!h->view_node || h->shared))
+			return true;
+	return false;
+}
+
+/* LEASED: the container may have a writer.  *arg: nobody can write it before `doubts` grows. */
 static enum csv_err look_body(struct csv_freq *r)
 {
+	bool *undisturbed = r->job.arg;
+
 	TRY(freq_hold_attr(r, CSV_PR));
-	if (r->m->fs.readonly)
+	*undisturbed = view_is_moving(r->m, r->ref) &&
+		       csv_locks_mode(r->m->locks, csv_res(CSV_RES_INODE, r->ref.ino)) >= CSV_PW &&
+		       !has_plain_writer(r->m, r->ref);
+	if (r->m->fs.readonly || *undisturbed)
 		return CSV_OK;
 	/* A read of the lease saves the lock's messages for as long as another node writes. */
 	if (!r->attr.lease || (r->m->handoffs && freq_leased_elsewhere(r)))
@@ -123,13 +154,18 @@ static enum csv_err look_body(struct csv_freq *r)
 
 enum csv_err view_refresh(struct csv_view *v, struct csv_why *why)
 {
-	uint64_t doubts = v->doubts;
+	bool written, undisturbed = false;
+	unsigned looks = 0;
 	enum csv_err err;
-	bool written;
+	uint64_t doubts;
 
 	if (view_is_valid(v))
 		return CSV_OK;
-	err = job_run(v->m, v->ref, look_body, NULL);
+	/* The lock goes down on its way to PW, and the first look may have waited for that. */
+	do {
+		doubts = v->doubts;
+		err = job_run(v->m, v->ref, look_body, &undisturbed);
+	} while (err == CSV_OK && undisturbed && doubts != v->doubts && ++looks < 2);
 	written = err == CSV_LEASED;
 	if (err != CSV_OK && !written)
 		return err;
@@ -139,9 +175,57 @@ enum csv_err view_refresh(struct csv_view *v, struct csv_why *why)
 		forget(v, false);
 		err = view_note_size(v, why);
 		v->valid_at = err == CSV_OK && !written ? doubts : 0;
+		v->undisturbed = undisturbed;
 	}
 	pthread_mutex_unlock(&v->loading);
 	return err;
+}
+
+/* ---- a handoff brings the container ---- */
+
+/* QEMU reads the first sector.  If this fails, so does that read, which reports it. */
+static enum csv_err load_job(struct csv_freq *r)
+{
+	struct csv_view *v = r->view.entered;
+	struct csv_vhd_extent e;
+
+	TRY(view_refresh(v, NULL));
+	return csv_vhd_map(v->disk, 0, 1, &e, NULL);
+}
+
+static enum csv_err load_body(struct csv_freq *r)
+{
+	TRY(view_enter(r, r->view.held));
+	return job_offload(r, load_job);
+}
+
+/* The first write takes PW too. */
+static enum csv_err lock_body(struct csv_freq *r)
+{
+	TRY(freq_hold_inode(r, CSV_PW));
+	return freq_continue(r, load_body);
+}
+
+void csv_views_load_ahead(struct csv_mount *m, struct csv_iref image)
+{
+	struct csv_view *v = NULL;
+	struct csv_freq *r;
+
+	csv_handle_each_of_inode(h, m->handles, image.ino) {
+		if (!v && h->view && !h->revoked && !h->closing) {
+			v = h->view;
+			view_hold(v);
+		}
+	}
+	r = v && !v->owned ? freq_new_own(m, lock_body) : NULL;
+	if (!r) {
+		view_put(v);
+		return;
+	}
+	r->ref = image;
+	r->view.held = v;
+	r->optional = true;
+	freq_start(r);
 }
 
 /* ---- a handoff takes the container ---- */

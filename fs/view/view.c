@@ -19,6 +19,7 @@ const struct csv_view_ops csv_view_ops = {
 	.seek = view_seek,
 	.doubt = csv_views_doubt,
 	.translates = csv_view_translates,
+	.load_ahead = csv_views_load_ahead,
 	.quiet = csv_views_quiet,
 	.shadow_make = view_shadow_make,
 	.shadow_drop = view_shadow_drop,

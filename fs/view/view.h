@@ -21,6 +21,8 @@ void csv_views_free(struct csv_views *views);
 void csv_views_doubt(struct csv_views *views, uint64_t ino);
 /* False if the view shows the bytes of its file, as that of a fixed VHD does. */
 bool csv_view_translates(const struct csv_view *view);
+/* For a handoff that is about to bring the image: starts to load the tables of its view, if that is open. */
+void csv_views_load_ahead(struct csv_mount *m, struct csv_iref image);
 /* For a handoff that has closed the images' gates: waits for the I/O of their views, and writes the changed tables. */
 enum csv_err csv_views_quiet(struct csv_mount *m, const struct csv_iref *images, unsigned n, uint64_t until_ns);
 

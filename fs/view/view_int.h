@@ -68,6 +68,7 @@ struct csv_view {
 	/* Not owned: the tables are valid while these two are equal.  `doubts` grows whenever a writer may have come.
 	 */
 	_Atomic uint64_t doubts, valid_at;
+	bool undisturbed; /* no write at all can have come while they are equal (owner.c) */
 	_Atomic uint64_t size;
 	_Atomic bool translates;       /* it is no fixed VHD */
 	_Atomic bool fixed;	       /* valid while it is owned */

@@ -2,6 +2,7 @@
 /* Detects the format, opens and closes a chain, and reloads a layer whose head was dropped. */
 #include <stdlib.h>
 
+#include "lib/base/log.h"
 #include "lib/vhd/vhd1.h"
 #include "lib/vhd/vhdx.h"
 
@@ -168,6 +169,14 @@ void csv_vhd_forget(struct csv_vhd *d, bool writable)
 	d->loaded = d->writing = d->verified = false;
 	d->writable = writable;
 	d->failure = CSV_OK;
+	vhd_leave(d);
+}
+
+void csv_vhd_allow_writes(struct csv_vhd *d)
+{
+	pthread_rwlock_wrlock(&d->state);
+	CSV_ASSERT(!d->writing && !d->verified && !d->ndirty);
+	d->writable = true;
 	vhd_leave(d);
 }
 

@@ -272,6 +272,8 @@ enum csv_err csv_vhd_settle(struct csv_vhd *d, struct csv_why *why);
  * CSV_STALE if the format or the parent has changed.  `writable` is the new mode; the file must allow it.
  */
 void csv_vhd_forget(struct csv_vhd *d, bool writable);
+/* Makes a reader the writer, and keeps its cache.  Nobody may have written the file since csv_vhd_forget(d, false). */
+void csv_vhd_allow_writes(struct csv_vhd *d);
 
 /*
  * Takes a shadow that a crashed writer has left as a change of layer 0, and owns it after a success.  It writes nothing.

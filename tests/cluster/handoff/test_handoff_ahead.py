@@ -92,6 +92,33 @@ def test_destination_locks_its_disks_without_a_request(prepared, how):
             destination.ofd_lock(disk, "r", NO_WRITERS, 1)
 
 
+def test_first_disk_is_delegated_before_the_last_is_released(prepared):
+    source, destination, disks, _ = prepared
+    release_until_delegated(source, destination, disks[:1], source.close)
+    with without_csvlockd(destination.node):
+        destination.ofd_lock(disks[0], "r", NO_WRITERS, 1)
+
+
+def test_request_for_the_commit_does_not_overtake_the_last_release(cluster, place):
+    """Without a hook, the destination's write lock asks for the commit. The source would abort if it still had one."""
+    n1, n2 = cluster.nodes[:2]
+    disks = [f"{place}/a.raw", f"{place}/b.raw"]
+    with Agent(n1) as source, Agent(n2, incoming=True) as destination:
+        for disk in disks:
+            source.open(disk, disk, "O_RDWR|O_CREAT")
+            source.pwrite(disk, "from n1", 0)
+            source.ofd_lock(disk, "r", WRITES, 1)
+        for disk in disks:
+            destination.open(disk, disk, "O_RDWR")
+        source.pwrite(disks[0], "more", 4 << 20)
+        release_until_delegated(source, destination, disks[:1], lambda disk: source.ofd_lock(disk, "u", 0, 0))
+        destination.ofd_lock(disks[0], "r", WRITES, 1)
+        destination.posix_test(disks[1], "w", 0, 1)  # Its answer comes after all that the destination has sent.
+        source.ofd_lock(disks[1], "u", 0, 0)
+        destination.pwrite(disks[1], "from n2", 0)
+        fails_with(errno.ESTALE, source.pwrite, disks[1], "late", 0)
+
+
 def test_destination_fetches_the_write_lock_of_a_disk_that_it_has_read(prepared):
     """The source allocates in PW while another node reads, so the destination still has CR at the release."""
     source, destination, disks, _ = prepared

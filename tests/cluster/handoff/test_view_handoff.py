@@ -8,11 +8,13 @@ import pytest
 
 import containers
 from agents import Agent
-from commands import adm
+from commands import adm, volume
 from containers import BLOCK, KINDS, container, make_disk
 from daemons import kill_program
 from harness import csvfs
 from harness.instance import VOLUME
+from harness.wait import wait_until
+from test_counters import locks
 from test_handoff import csvadm, fails_with, hand_over, open_all, opens, prepare
 from test_handoff_volumes import disks as two_volumes  # noqa: F401
 
@@ -90,6 +92,72 @@ def test_unflushed_allocations_arrive(cluster, trio, disks):
     write(destination, 7, 1)
     close_all(destination)
     sound_with(third, disks, 8)
+
+
+def lock_all(agent, kind):
+    for name in NAMES:
+        agent.ofd_lock(name, kind, WRITES_BYTE, 1)
+
+
+def reads(node):
+    return volume(node)["counters"]["reads"]
+
+
+def release_until_loaded(source, destination, disks):
+    """The source stops writing, as QEMU does, and the destination loads the tables ahead."""
+    node = destination.node
+    inodes = node.run(["stat", "-c", "%i", *map(container, disks)]).stdout.split()
+    wanted = {f"inode.{number}" for number in inodes}
+    lock_all(source, "u")
+    wait_until("the destination to fetch the inodes for writing",
+               lambda: wanted <= {name for name, holder in locks(node) if holder in ("n2:PW", "n2:EX")},
+               10 * node.slowness)
+
+
+def reads_no_header(agent):
+    """Whether a round of reads costs the volume at most one read each. A load of the headers takes many more."""
+    before = reads(agent.node)
+    for name in NAMES:
+        agent.pread(name, 512, 0)
+    return reads(agent.node) - before <= len(NAMES)
+
+
+# Safety rules: V6
+@pytest.mark.parametrize("resumes", [False, True])
+def test_tables_are_loaded_ahead(cluster, named, disks, resumes):
+    """The destination keeps them through its reopen and the commit, unless the source has written again."""
+    source, destination, third = named
+    open_all(source, disks, "O_RDWR")
+    lock_all(source, "r")
+    write(source, 0, 2, flush=True)
+    ident = csvadm(source.node, "handoff", "prepare", "--vm", "views", "--to", "n2")["id"]
+    open_all(destination, disks, "O_RDONLY")
+    write(source, 2, 1, flush=True)
+    release_until_loaded(source, destination, disks)
+    finds(destination, 3)
+    assert reads_no_header(destination)
+    records = 3
+    if resumes:
+        lock_all(source, "r")
+        write(source, 3, 1, flush=True)
+        finds(destination, 4)
+        release_until_loaded(source, destination, disks)
+        finds(destination, 4)
+        write(source, 4, 1)  # Only the commit flushes this one.
+        records = 5
+    for number, path in enumerate(disks):
+        destination.open(f"w{number}", path, "O_RDWR")
+    commit(source.node, ident)
+    assert resumes or reads_no_header(destination)
+    finds(destination, records)
+    for number in range(len(disks)):
+        assert destination.write_apart(f"w{number}", records, 2, BLOCK) == [records + 2, 0]
+    csvadm(destination.node, "handoff", "finish", ident)
+    close_all(source)
+    close_all(destination)
+    for number in range(len(disks)):
+        destination.close(f"w{number}")
+    sound_with(third, disks, records + 2)
 
 
 def test_commit_overtakes_a_writer(cluster, trio, disks):
