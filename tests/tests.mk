@@ -371,6 +371,11 @@ bench-idle: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
 	@tests/bench/idle-disks $(ARGS)
 
+.PHONY: bench-reload
+bench-reload: setup-bench
+	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all
+	@tests/bench/reload-pause $(ARGS)
+
 .PHONY: bench-session
 bench-session: setup-bench
 	@$(MAKE) -j$(JOBS) --no-print-directory WERROR=-Werror all $(BUILD)/bin/session-load $(BUILD)/bin/instant-target
@@ -448,6 +453,7 @@ help::
 	@echo "make bench-clones clones, checkpoints and backups, beside XFS and a qcow2 overlay"
 	@echo "make bench-views  VHD and VHDX through their raw view, beside a raw image and QEMU's own drivers"
 	@echo "make bench-idle   the threads and memory of 100 idle direct disks"
+	@echo "make bench-reload the pause of a reload under a guest of 16 GiB"
 	@echo "make bench-session what one libiscsi session costs and can carry"
 	@echo "make bench-redirect the pauses when a storage cable is pulled and plugged in, and throughput through a relay"
 	@echo "make bench-failover how long Pacemaker takes to restart the VM of a dead node"
