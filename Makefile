@@ -82,7 +82,7 @@ FSD_A     := $(BUILD)/libfsd.a
 TOOLS_A   := $(BUILD)/libtools.a
 
 LIBS_LIB   := -luring -liscsi -lisal -lmount -lnettle
-LIBS_FSD   := -lfuse3 -lsystemd
+LIBS_FSD   := -lfuse3 -lsystemd -ljansson
 LIBS_TOOLS := -lsmartcols -ljansson -lblkid -luuid -lcmap -lquorum -lvotequorum -lcfg
 LIBS_DLM   := -ldlm -ldlmcontrol
 LIBS_LOCKD := -lcpg -lcfg -lquorum -lcmap -lqb

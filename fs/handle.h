@@ -58,6 +58,7 @@ struct csv_handle {
 	bool maintains;                 /* its process may write this parent; under the table's lock */
 	_Atomic bool unplaced;          /* the file is known to be no container, so a close reads no headers */
 	bool stores_tpm; /* its writes do not show that the guest runs */
+	bool stranger; /* csv_msg_handle; a successor can do without it, because the source has compared the files */
 	bool direct; /* it is a direct disk's, so release 0.2.0 must refuse its row; under the table's lock */
 	bool has_table; /* the same for CSV_QUEUE_TABLE or CSV_QUEUE_HUGE, and release 0.3.0 */
 	enum csv_writer writer; /* found at the open, because a process that has been killed has no program */

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 # The storage type csvfs of Proxmox VE (docs/PROXMOX.md): a directory storage that is shared, is used only while its
-# volume is mounted, and announces a live migration before the VM's helpers start. Snapshots and copies of raw disks are
-# clones.
+# volume is mounted, declares each VM's files, and announces a live migration before the VM's helpers start. Snapshots
+# and copies of raw disks are clones.
 package PVE::Storage::Custom::CsvfsPlugin;
 
 use strict;
@@ -36,9 +36,10 @@ sub type {
     return 'csvfs';
 }
 
+# Proxmox gives a TPM's state the default format too, and only a raw one is never open on two nodes at once.
 sub plugindata {
     my ($class) = @_;
-    return { %{ $class->SUPER::plugindata() }, format => [{ raw => 1, qcow2 => 1 }, 'qcow2'] };
+    return { %{ $class->SUPER::plugindata() }, format => [{ raw => 1, qcow2 => 1 }, 'raw'] };
 }
 
 # The directory storage has registered them all.
@@ -166,9 +167,12 @@ sub require_online {
 }
 
 # Proxmox calls this before it activates the storage, and so before each call that lists, creates or starts something.
+# A migration calls it too, and must go on: HA moves a VM away from a node that has lost the volume.
 sub check_connection {
     my ($class, $storeid, $scfg) = @_;
-    return require_online($scfg);
+    return 1 if eval { require_online($scfg) };
+    warn "storage '$storeid': $@";
+    return 0;
 }
 
 # A probe that is late creates the storage's folders as soon as it can.
@@ -203,12 +207,16 @@ for my $question (qw(volume_size_info volume_snapshot_info get_volume_attribute)
 
 # ---- leases and handoffs ----
 
+sub ask_csvadm {
+    my $json = '';
+    run_command(['csvadm', '--json', @_], outfunc => sub { $json .= shift });
+    return decode_json($json);
+}
+
 # The lease of whoever writes the file, or undef.
 sub lease_of {
     my ($path) = @_;
-    my $json = '';
-    run_command(['csvadm', '--json', 'vhd', 'info', $path], outfunc => sub { $json .= shift });
-    my $lease = decode_json($json)->{lease};
+    my $lease = ask_csvadm('vhd', 'info', $path)->{lease};
     return $lease && $lease->{alive} ? $lease : undef;
 }
 
@@ -219,26 +227,73 @@ sub writer_of {
     return $lease && ($lease->{vm} // '') =~ /^(pve-\d+)\z/ ? ($1, $lease->{node}) : ();
 }
 
-sub activate_volume {
-    my ($class, $storeid, $scfg, $volname, $snapname, @rest) = @_;
-    $class->SUPER::activate_volume($storeid, $scfg, $volname, $snapname, @rest);
-    return if !$ENV{PVE_MIGRATED_FROM} || $snapname;
-    my $path = $class->filesystem_path($scfg, $volname);
-    my ($vm) = writer_of($path);
-    return if !$vm || $fetched{$vm};
-    run_command(['csv-handoff', 'fetch', '--vm', $vm, $path], outfunc => sub { });
-    $fetched{$vm} = 1;
+# The VM that owns the volume, and what the volume is to it. Nothing for a template's disk, a container's, or an ISO.
+sub role_of {
+    my ($class, $storeid, $volname) = @_;
+    my ($name, $vmid, $is_base) = ($class->parse_volname($volname))[1, 2, 5];
+    return if !$class->is_disk($volname) || $is_base;
+    my $config = eval { PVE::QemuConfig->load_config($vmid, $ENV{PVE_MIGRATED_FROM}) } or return;
+    return ("pve-$vmid", 'cloudinit') if $name =~ /^vm-$vmid-cloudinit\b/;
+    my $is_tpm = grep { s/^(?:file|volume)=//r eq "$storeid:$volname" } split(/,/, $config->{tpmstate0} // '');
+    return ("pve-$vmid", $is_tpm ? 'tpm' : 'disk');
+}
+
+# csvfs has rules for a file without a declaration too, so a full volume does not keep a VM from starting.
+sub declare {
+    my ($path, $vm, $role) = @_;
+    my $json = '';
+    eval { run_command(['csv-vm-parse', 'declare', $path, $vm, $role], outfunc => sub { $json .= shift }); 1 }
+        or warn 'csvfs: ' . (eval { decode_json($json)->{error}{message} } // "cannot record the VM of $path") . "\n";
     return;
 }
 
-# In the process that has asked for a handoff, this means that the incoming VM has failed to start.
-sub deactivate_volume {
-    my ($class, @arguments) = @_;
-    for my $vm (sort keys %fetched) {
-        run_command(['csv-handoff', 'abort', '--vm', $vm], outfunc => sub { }, noerr => 1);
-        delete $fetched{$vm};
+# Whether the next write to the start of a qcow2 image keeps its L1 table (QEMU's docs/interop/qcow2).
+sub has_own_l2_table {
+    my ($path) = @_;
+    my ($header, $entry);
+    open(my $image, '<:raw', $path) or die "cannot open $path: $!\n";
+    (sysread($image, $header, 48) // 0) == 48 && sysseek($image, unpack('x40 Q>', $header), 0) && sysread($image, $entry, 8)
+        or die "cannot read the tables of $path\n";
+    return ord($entry) & 0x80;
+}
+
+sub activate_volume {
+    my ($class, $storeid, $scfg, $volname, $snapname, @rest) = @_;
+    $class->SUPER::activate_volume($storeid, $scfg, $volname, $snapname, @rest);
+    return if $snapname;
+    my $path = $class->filesystem_path($scfg, $volname);
+    my ($owner, $role) = $class->role_of($storeid, $volname);
+    declare($path, $owner, $role) if $owner;
+    my ($vm, $node) = $ENV{PVE_MIGRATED_FROM} ? writer_of($path) : ();
+    return if !$vm;
+    run_command(['csv-handoff', 'fetch', '--vm', $vm, $path], outfunc => sub { }) if !$fetched{$vm};
+    $fetched{$vm} = 1;
+
+    # The source has just seen to this (migrate/source/allocate.c), unless it has release 0.3.0.
+    die "a migration would ruin the TPM state '$volname', because it has not been written since its last snapshot;"
+        . " upgrade csvfs on node $node, or migrate the VM offline\n"
+        if ($role // '') eq 'tpm' && !$class->is_raw($volname) && !has_own_l2_table($path);
+    return;
+}
+
+# csvfs notices the end of an incoming VM only if that has opened one of the files, which swtpm does last.
+sub abort_arrival {
+    my ($vm) = @_;
+    for my $handoff (@{ ask_csvadm('handoff', 'status')->{handoffs} }) {
+        next if ($handoff->{vm} // '') ne $vm || $handoff->{state} !~ /^prepar/;
+        next if $handoff->{to} ne ask_csvadm('status')->{node}{name};
+        run_command(['csv-handoff', 'abort', '--id', $handoff->{id} =~ /^(\w+)\z/], outfunc => sub { });
     }
-    return $class->SUPER::deactivate_volume(@arguments);
+    return;
+}
+
+# On the destination of a migration, this means that the migration has failed. With lock=local nobody answers.
+sub deactivate_volume {
+    my ($class, $storeid, $scfg, $volname, @rest) = @_;
+    my %vms = (%fetched, $class->is_disk($volname) ? ('pve-' . ($class->parse_volname($volname))[2] => 1) : ());
+    %fetched = ();
+    eval { abort_arrival($_) } for sort keys %vms;
+    return $class->SUPER::deactivate_volume($storeid, $scfg, $volname, @rest);
 }
 
 # A snapshot renames the disk of a running VM, which csvfs allows only to that VM.
@@ -270,9 +325,7 @@ sub uses_clones {
     my ($class, $scfg, $volname) = @_;
     return 0 if !$class->is_raw($volname);
     require_online($scfg);
-    my $json = '';
-    run_command(['csvadm', '--json', 'volume', 'info', $scfg->{path}], outfunc => sub { $json .= shift });
-    return scalar grep { $_ eq 'clones' } @{ decode_json($json)->{features} };
+    return scalar grep { $_ eq 'clones' } @{ ask_csvadm('volume', 'info', $scfg->{path})->{features} };
 }
 
 # Proxmox does not list what lies in a hidden folder.

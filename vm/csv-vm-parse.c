@@ -3,12 +3,14 @@
  * csv-vm-parse gives the answers of the resolver, and of running.h, to programs that are not written in C.  It prints
  * one line of JSON.  A problem is in the key "error", and sets the exit status.
  */
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "lib/base/version.h"
 #include "lib/text/number.h"
+#include "lib/vm/scope.h"
 #include "vm/json.h"
 #include "vm/owner.h"
 #include "vm/qcow2.h"
@@ -185,6 +187,15 @@ static void running(char **args)
 	put("pid", pid ? json_integer(pid) : json_null());
 }
 
+static void declare(char **args)
+{
+	if (!csv_scope_is_vm(args[1]) || !csv_declared_role(args[2]))
+		csv_vm_problem(r, CSV_USAGE, "a file is declared for a VM such as pve-100, as disk, tpm or cloudinit");
+	else if (!csv_vm_owner_declare(args[0], args[1], args[2]))
+		csv_vm_problem(r, csv_err_from_errno(errno), "cannot record the VM of %s: %s", args[0],
+			       strerror(errno));
+}
+
 static const struct command {
 	const char *name, *operands;
 	int min, max;
@@ -192,6 +203,7 @@ static const struct command {
 } commands[] = {
 	{ "resolve", "DEFINITION [BOOT_DIR [SHA256]]", 1, 3, resolve },
 	{ "own", "DEFINITION", 1, 1, own },
+	{ "declare", "FILE VM disk|tpm|cloudinit", 3, 3, declare },
 	{ "find", "DEFINITION", 1, 1, find },
 	{ "container", "FILE", 1, 1, container },
 	{ "overlays", "FILE...", 1, INT32_MAX, overlays },

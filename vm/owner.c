@@ -48,6 +48,20 @@ bool csv_vm_owner_add(const struct csv_vm_entry *file, json_t *keys)
 	return !json_object_update(record, keys) && write_record(file->handle, file->is.st.st_ino, record);
 }
 
+bool csv_vm_owner_declare(const char *path, const char *guest, const char *role)
+{
+	json_auto_t *record = csv_vm_owner_read(path);
+	struct stat st;
+
+	if (!record || stat(path, &st))
+		return false;
+	if (csv_json_is(record, "guest", guest) && csv_json_is(record, "role", role))
+		return true;
+	json_object_set_new(record, "guest", json_string(guest));
+	json_object_set_new(record, "role", json_string(role));
+	return write_record(path, st.st_ino, record);
+}
+
 /* ---- the verdict ---- */
 
 static const char *name_of(const struct csv_vm *vm)
@@ -162,6 +176,8 @@ void csv_vm_inherit_owner(const char *disk, int checkpoint)
 	json_object_del(record, "domain");
 	json_object_del(record, "domain_uuid");
 	json_object_del(record, "definitions");
+	json_object_del(record, "guest");
+	json_object_del(record, "role");
 	json_object_del(record, "inode");
 	snprintf(handle, sizeof(handle), "/proc/self/fd/%d", checkpoint);
 	if (json_object_size(record) && !fstat(checkpoint, &st))

@@ -6,8 +6,9 @@
  *   vm_uuid              vm import has given the file to that VM, which overrides the two keys above
  *   domain, domain_uuid  a libvirt domain has used it
  *   definitions          of VMs outside the folder vms that have used it: an inode by each path from the volume's root
+ *   guest, role          Proxmox VE's storage plugin has declared it for that VM: disk, tpm or cloudinit
  *
- * vm/launch/owner.py writes the last two.  The folder's inode identifies the owner because it survives an editor, mv
+ * vm/launch/owner.py writes a domain and definitions.  The folder's inode identifies the owner because it survives an editor, mv
  * and another mount point, and a copy of the folder gets a new one.  A UUID is copied too, and is optional.
  */
 #ifndef CSV_VM_OWNER_H
@@ -21,6 +22,8 @@
 json_t *csv_vm_owner_read(const char *path);
 /* Adds the keys to the file's record. false: errno says why not. */
 bool csv_vm_owner_add(const struct csv_vm_entry *file, json_t *keys);
+/* Records the VM of Proxmox VE that uses the file, and the role, unless both are there. false: errno says why not. */
+bool csv_vm_owner_declare(const char *path, const char *guest, const char *role);
 
 /* Whether the record names the VM and the folder of its definition. */
 bool csv_vm_owner_is(const struct csv_vm *vm, const json_t *record);

@@ -30,6 +30,7 @@ static void tell(struct csv_mount *m, const struct csv_handle *h, enum csv_handl
 		return; /* it is told when its disk is open */
 	msg.handle.view = h->view && m->view_ops->translates(h->view);
 	msg.handle.view_node = h->view_node;
+	msg.handle.stranger = h->stranger;
 	msg.handle.id = h->id;
 	msg.handle.ino = h->ref.ino;
 	msg.handle.gen = h->ref.gen;

@@ -5,12 +5,21 @@
 #include "fs/image/steps.h"
 #include "lib/host/program.h"
 
-/* A QEMU whose guest has left does no I/O until it gets the command cont. */
+#define TPM_PAUSES 200u /* of 50 ms */
+
+/*
+ * A QEMU whose guest has left does no I/O until it gets the command cont.  swtpm also writes when it ends, so it does
+ * not ask for the disks.  But an error would disable the TPM of a guest that continues, so it waits a while for them.
+ */
 static enum csv_err reclaim(struct csv_freq *r)
 {
 	const struct csv_handle *h = r->handle;
 
-	if (!r->m->handoffs || !csv_program_is_qemu((pid_t)h->pid))
+	if (!r->m->handoffs)
+		return CSV_STALE;
+	if (h->stores_tpm && r->pauses < TPM_PAUSES && csv_handoffs_may_return(r->m->handoffs, h->ref.ino, h->vm))
+		return freq_pause(r);
+	if (!csv_program_is_qemu((pid_t)h->pid))
 		return CSV_STALE;
 	return csv_handoffs_reclaim(r->m->handoffs, &r->op, h->ref, h->revoked_by, &r->reclaim_ns);
 }

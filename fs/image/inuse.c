@@ -14,6 +14,7 @@
 
 #include <string.h>
 
+#include "fs/image/declared.h"
 #include "fs/image/steps.h"
 #include "fs/lease/lease.h"
 #include "fs/lease/vm.h"
@@ -28,6 +29,8 @@ struct users {
 	char caller[CSV_VMNAME_MAX + 1]; /* VM of the request */
 	bool inside;			 /* the caller's VM uses it */
 	char other[CSV_VMNAME_MAX + 1];	 /* another named VM whose RELEASE has not come; empty: none */
+	uint32_t other_pid;		 /* its process */
+	bool several;			 /* there is more than one such VM */
 };
 
 static void find_users(struct csv_freq *r, struct csv_iref file, struct users *u)
@@ -37,10 +40,13 @@ static void find_users(struct csv_freq *r, struct csv_iref file, struct users *u
 	csv_handle_each_of_inode(h, r->m->handles, file.ino) {
 		if (!h->image || h->revoked || h->closing || !csv_vm_is_name(h->vm))
 			continue;
-		if (!strcmp(h->vm, u->caller))
+		if (!strcmp(h->vm, u->caller)) {
 			u->inside = true;
-		else
-			memcpy(u->other, h->vm, sizeof(u->other));
+			continue;
+		}
+		u->several |= *u->other && strcmp(u->other, h->vm) != 0;
+		memcpy(u->other, h->vm, sizeof(u->other));
+		u->other_pid = h->pid;
 	}
 }
 
@@ -100,7 +106,10 @@ enum csv_err inuse_check_data(struct csv_freq *r)
 	enum csv_err err;
 
 	find_users(r, r->attr.ref, &u);
-	err = u.inside ? CSV_OK : check_readers(r, &u);
+	/* Proxmox VE rewrites that medium on the VM's node, and then has QEMU open it again. */
+	if (u.inside || (*u.other && !u.several && declared_is_cloudinit(r, u.other, u.other_pid)))
+		return CSV_OK;
+	err = check_readers(r, &u);
 	return err == CSV_BUSY ? CSV_LEASED : err;
 }
 

@@ -5,6 +5,7 @@
 
 #include "fs/handoff/handles.h"
 #include "fs/handoff/handoff.h"
+#include "fs/image/declared.h"
 #include "fs/image/disk.h"
 #include "fs/image/immutable.h"
 #include "fs/image/inuse.h"
@@ -19,19 +20,10 @@
 #include "fs/lock/opendir.h"
 #include "lib/base/bug.h"
 #include "lib/host/program.h"
-#include "lib/vm/scope.h"
 
 static void abandon_opened(struct csv_freq *r)
 {
 	handle_abandon(r->m, r->handle);
-}
-
-/* Proxmox VE runs qemu-storage-daemon in a VM's scope only to export a qcow2 image to swtpm. */
-static bool exports_tpm(struct csv_freq *r)
-{
-	char vm[CSV_VMNAME_MAX + 1];
-
-	return freq_role(r) == CSV_PROGRAM_STORAGE_DAEMON && csv_scope_name((pid_t)r->pid, vm);
 }
 
 /*
@@ -60,8 +52,8 @@ enum csv_err handle_make(struct csv_freq *r, struct csv_iref ref, bool uses)
 	if (h->image) {
 		csv_vm_of(r->m->vms, r->pid, h->vm);
 		csv_stats_open(&r->m->stats, &h->stats, h->vm, h->pid, ref.ino);
+		declared_describe(r, h);
 	}
-	h->stores_tpm = h->mapped || (h->image && h->writable && exports_tpm(r));
 	h->base = r->u.open.base;
 	h->unplaced = r->relation.unplaced;
 	if (h->image && h->writable && !h->unplaced && freq_role(r) != CSV_PROGRAM_CSVADM)
@@ -264,6 +256,8 @@ enum csv_err open_body(struct csv_freq *r)
 		return r->view.node ? finish_open(r, false, false) : open_plain(r);
 	TRY(stale_check_open(r, writes));
 	csv_vm_of(r->m->vms, r->pid, vm);
+	if (!csv_vm_is_name(vm) && declared_name_caller(r))
+		csv_vm_of(r->m->vms, r->pid, vm);
 	uses = (!writes || r->attr.flags & CSV_INODE_SHARED) && csv_vm_is_name(vm);
 	if (uses)
 		TRY(csv_hold(&r->op, csv_res_use(r->ref.ino), CSV_PR));

@@ -288,7 +288,7 @@ struct csv_msg_handle {
 	char volume[64];            /* to A */
 	char path[CSV_PROTO_PATH_MAX]; /* inside the volume, as far as known */
 	uint32_t view;              /* 1: a raw view whose bytes are not the file's own, so not that of a fixed VHD */
-	uint32_t reserved;
+	uint32_t stranger;          /* 1: of a VM of Proxmox VE, but nothing shows that the file is that VM's */
 	uint64_t view_node;         /* the FUSE node id of any raw view, or 0.  `path` is still the container's */
 };
 struct csv_msg_vm {

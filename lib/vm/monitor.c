@@ -75,3 +75,15 @@ bool csv_monitor_of(pid_t qemu, char path[CSV_MONITOR_PATH_SIZE])
 	}
 	return found;
 }
+
+bool csv_tpm_state_of(pid_t swtpm, char path[CSV_MONITOR_PATH_SIZE])
+{
+	bool follows = false;
+
+	csv_argument_each(word, swtpm) {
+		if (follows)
+			return find_part(word.text, "backend-uri=file://", path) && *path == '/';
+		follows = is_option(word.text, "tpmstate");
+	}
+	return false;
+}

@@ -50,6 +50,7 @@ struct tracked {
 	bool wanted;		       /* source: the destination has received the guest, or its TPM */
 	bool locked[CSV_HO_FILES_MAX]; /* destination: the source had this file's write lock at the last step */
 	struct csv_helper settler;     /* source: asks the monitor of a QEMU without locks */
+	pid_t qemu;		       /* source: that QEMU, when it was last looked for */
 	bool incoming_ended;	       /* destination: the process that waited for the guest has ended */
 };
 
@@ -150,10 +151,18 @@ static bool is_implicit(const struct csv_handoff *h)
 	return csv_ho_route(h->plan.uri) == CSV_HO_ROUTE_IMPLICIT;
 }
 
+static pid_t find_qemu(struct csv_daemon *d, const struct csv_handoff *h)
+{
+	struct tracked *t = track(h->plan.id);
+
+	t->qemu = csv_monitored_qemu(d, &h->plan, t->qemu);
+	return t->qemu;
+}
+
 /* A QEMU that has finished may be closing its files. */
 static bool is_active(struct csv_daemon *d, const struct csv_handoff *h)
 {
-	return csv_ho_is_monitored(h->plan.uri) ? csv_files_qemu(d, &h->plan) != 0
+	return csv_ho_is_monitored(h->plan.uri) ? find_qemu(d, h) != 0
 						: csv_machine_writes_on(d->machine, &h->plan, h->plan.src.nodeid);
 }
 
@@ -215,7 +224,7 @@ static bool is_due(struct csv_daemon *d, const struct csv_handoff *h, const stru
 	if (t->wanted || csv_ho_route(p->uri) == CSV_HO_ROUTE_FETCHED)
 		return true;
 	if (csv_ho_is_monitored(p->uri))
-		return !csv_files_qemu(d, p);
+		return !find_qemu(d, h);
 	/* Without locks, a suspended guest's QEMU is finished when it ends.  An older destination never asks. */
 	if (csv_ho_route(p->uri) == CSV_HO_ROUTE_FETCHED_LOCKLESS)
 		return is_stopped(d, p->vm) && (!t->report || !csv_files_opener_lives(d, p));
@@ -300,8 +309,8 @@ static void on_wanted(struct csv_daemon *d, const struct csv_handoff *h)
 
 	if (h->state != CSV_HO_PREPARED)
 		return;
-	if (csv_ho_is_monitored(h->plan.uri) && is_ready(d, h, t) && !t->sent && csv_files_qemu(d, &h->plan))
-		csv_monitored_ask(d, h, csv_files_qemu(d, &h->plan), &t->settler);
+	if (csv_ho_is_monitored(h->plan.uri) && is_ready(d, h, t) && !t->sent && find_qemu(d, h))
+		csv_monitored_ask(d, h, t->qemu, &t->settler);
 	/* The destination's swtpm waits.  QEMU sends the TPM's state before it inactivates its images. */
 	t->wanted |= h->plan.launch;
 	if (!(is_implicit(h) || csv_ho_is_fetched(h->plan.uri)) || !is_ready(d, h, t))

@@ -14,6 +14,7 @@
 
 #include "lib/text/path.h"
 #include "lib/vm/openpath.h"
+#include "lib/vm/scope.h"
 #include "lockd/daemon/daemon.h"
 #include "lib/client/hello.h"
 #include "lib/host/program.h"
@@ -22,6 +23,7 @@
 #define NO_VOLUME UINT32_MAX
 #define OPEN_WRITES 1u
 #define OPEN_VIEW 2u /* csv_msg_handle.view */
+#define OPEN_OWN 4u  /* the source need not know it */
 
 /* A pass over the handles of one VM. */
 struct scan {
@@ -29,7 +31,8 @@ struct scan {
 	const struct csv_ho_plan *plan;
 	char vm[CSV_VMNAME_MAX + 1]; /* empty: it has nothing open */
 	uint32_t pid;		     /* its process that has last opened a disk */
-	uint32_t qemu;
+	enum csv_program_role role;
+	uint32_t holder; /* a process with that role */
 	void (*visit)(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount);
 	const struct csv_ho_file *wanted;
 	struct csv_ho_plan *report;
@@ -158,6 +161,16 @@ static const char *tail(const char *path)
 	return csv_path_tail(path, 64);
 }
 
+/*
+ * A migration of Proxmox VE can copy local disks to new files on the volume.  Such a file takes no part in the handoff,
+ * because the destination's VM has it from the start.
+ */
+static bool is_own(const struct scan *s, const struct csv_msg_handle *h)
+{
+	return csv_ho_is_monitored(s->plan->uri) && csv_scope_is_vm(h->vm) && !strcmp(h->vm, s->plan->vm) &&
+	       !h->stranger;
+}
+
 static void add_file(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)
 {
 	struct csv_ho_plan *r = s->report;
@@ -169,7 +182,8 @@ static void add_file(struct scan *s, const struct csv_msg_handle *h, const struc
 		at = (int)r->nfiles++;
 		r->file[at] = (struct csv_ho_file){ .vol = f->vol, .ino = f->ino, .gen = f->gen };
 	}
-	r->file[at].epoch |= (h->writable ? OPEN_WRITES : 0) | (h->view ? OPEN_VIEW : 0);
+	r->file[at].epoch |=
+	    (h->writable ? OPEN_WRITES : 0) | (h->view ? OPEN_VIEW : 0) | (is_own(s, h) ? OPEN_OWN : 0);
 }
 
 /* ---- source ---- */
@@ -209,18 +223,18 @@ bool csv_files_opener_lives(struct csv_daemon *d, const struct csv_ho_plan *plan
 	return scan(&(struct scan){ .d = d, .plan = plan, .visit = find_living });
 }
 
-static void find_qemu(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)
+static void find_role(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)
 {
-	if (!s->qemu && csv_program_is_qemu((pid_t)h->pid))
-		s->qemu = h->pid;
+	if (!s->holder && csv_program_role_by_name((pid_t)h->pid) == s->role)
+		s->holder = h->pid;
 }
 
-pid_t csv_files_qemu(struct csv_daemon *d, const struct csv_ho_plan *plan)
+pid_t csv_files_holder(struct csv_daemon *d, const struct csv_ho_plan *plan, enum csv_program_role role)
 {
-	struct scan s = { .d = d, .plan = plan, .visit = find_qemu };
+	struct scan s = { .d = d, .plan = plan, .visit = find_role, .role = role };
 
 	scan(&s);
-	return (pid_t)s.qemu;
+	return (pid_t)s.holder;
 }
 
 static void find_any_handle(void *arg, uint64_t peer, const struct csv_msg_handle *h)
@@ -248,6 +262,14 @@ static bool opens_late(struct csv_daemon *d, const struct csv_ho_plan *plan, con
 {
 	return csv_ho_is_monitored(plan->uri) &&
 	       !scan(&(struct scan){ .d = d, .plan = plan, .visit = find_in_qemu, .wanted = f });
+}
+
+bool csv_files_have_tpm(struct csv_daemon *d, const struct csv_ho_plan *plan)
+{
+	for (unsigned i = 0; i < plan->nfiles; i++)
+		if (opens_late(d, plan, &plan->file[i]))
+			return true;
+	return false;
 }
 
 bool csv_files_missing(struct csv_daemon *d, const struct csv_ho_plan *plan, const struct csv_ho_plan *report,
@@ -289,7 +311,7 @@ bool csv_files_foreign(struct csv_daemon *d, const struct csv_ho_plan *plan, con
 		bool writes = f->epoch & OPEN_WRITES;
 
 		/* Proxmox VE opens a whole chain for writing, but writes only its top. */
-		if (index_of(plan, f) >= 0 || (!writes && starting) ||
+		if (index_of(plan, f) >= 0 || f->epoch & OPEN_OWN || (!writes && starting) ||
 		    (scan(&(struct scan){ .d = d, .plan = plan, .visit = find_wanted, .wanted = f })))
 			continue;
 		snprintf(why, CSV_HO_WHY_MAX, "the destination has opened %.64s, but the VM does not %s that file: %s",

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <sys/types.h>
 
+#include "lib/host/program.h"
 #include "lockd/core/handoff.h"
 #include "migrate/core/item.h"
 
@@ -70,11 +71,18 @@ void csv_commit_close(void);
 void csv_handoff_request(struct csv_daemon *d, const uint8_t id[CSV_HO_ID], enum csv_ho_request req, const char *why);
 
 /* ---- monitored.c: a source whose QEMU takes no locks ---- */
+/* The VM's QEMU, or 0 if it has ended.  `likely` is the last result, or 0. */
+pid_t csv_monitored_qemu(struct csv_daemon *d, const struct csv_ho_plan *plan, pid_t likely);
 /* Whether this QEMU has a monitor that csvlockd can ask, and the destination knows the route. */
 bool csv_monitored_is_possible(struct csv_daemon *d, const struct csv_ho_plan *plan);
 /* Starts a helper that commits or aborts the handoff as the monitor says, unless `helper` still runs. */
 struct csv_helper;
 void csv_monitored_ask(struct csv_daemon *d, const struct csv_handoff *h, pid_t qemu, struct csv_helper *helper);
+/*
+ * Starts the helper that must succeed before the plan of a VM with a qcow2 TPM state is prepared.  The caller has set
+ * `helper` up.  NOENT: the VM needs none.
+ */
+enum csv_err csv_monitored_allocate_tpm(struct csv_daemon *d, const struct csv_ho_plan *plan, struct csv_helper *helper);
 
 /* ---- guest.c: whether the guest runs at the destination ---- */
 /* Source: the latest answer, as csv_request_guest() returns it.  *text: the reason, valid until the next call. */
@@ -100,8 +108,10 @@ bool csv_files_views_differ(struct csv_daemon *d, const struct csv_ho_plan *plan
 bool csv_files_any_open(struct csv_daemon *d, const struct csv_ho_plan *plan);
 /* Whether a process that has opened one of them still exists.  A direct disk stays open for longer than its QEMU lives. */
 bool csv_files_opener_lives(struct csv_daemon *d, const struct csv_ho_plan *plan);
-/* Source: the VM's QEMU, or 0 if none has an image open. */
-pid_t csv_files_qemu(struct csv_daemon *d, const struct csv_ho_plan *plan);
+/* Source: the VM's process with this role, or 0 if none has an image open. */
+pid_t csv_files_holder(struct csv_daemon *d, const struct csv_ho_plan *plan, enum csv_program_role role);
+/* Source, if its monitor is asked: a file of the plan is not QEMU's, but that of the TPM's helper. */
+bool csv_files_have_tpm(struct csv_daemon *d, const struct csv_ho_plan *plan);
 /* Source: the VM has no handle left, not even a revoked one. */
 bool csv_files_vm_has_ended(struct csv_daemon *d, const struct csv_ho_plan *plan);
 /* Destination: makes the report; csv_files_name() adds the paths of the files that are not in the plan. */

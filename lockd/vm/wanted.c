@@ -25,13 +25,18 @@
 #include "lib/base/clock.h"
 #include "lib/vm/vmfile.h"
 #include "lockd/daemon/daemon.h"
+#include "lockd/daemon/helper.h"
 #include "lockd/vm/handoff.h"
 
 /* A PREPARE of a VM, until it is refused or has a record. */
 struct wish {
 	struct csv_list link;
 	struct csv_ho_msg *m; /* as it came: whose it is, and his token */
-	uint64_t token;	      /* of our PREPARE */
+	uint64_t token;	      /* of our PREPARE; 0: it has not been sent */
+	struct csv_daemon *d;
+	struct csv_helper allocator; /* csv_monitored_allocate_tpm() */
+	bool allocated;
+	char complaint[CSV_HO_WHY_MAX];
 };
 
 static struct csv_list wishes = CSV_LIST_INIT(wishes);
@@ -40,6 +45,7 @@ static uint64_t since_ns;		  /* when this csvlockd first had a cluster to look a
 
 static void forget(struct wish *w)
 {
+	csv_helper_kill(&w->allocator);
 	csv_list_del(&w->link);
 	free(w->m);
 	free(w);
@@ -157,66 +163,102 @@ static bool is_known(const struct csv_daemon *d, const struct csv_ho_msg *m)
 	return csv_ho_find(csv_machine_handoffs(d->machine), m->id) != NULL;
 }
 
-static void prepare_disk(struct csv_daemon *d, const struct csv_ho_msg *m, struct csv_msg_ho *want,
-			 struct csv_ho_msg *prepare)
+/* Also names the destination in `want`.  If that node has been removed meanwhile, the plan fails. */
+static struct csv_ho_msg *new_prepare(const struct csv_daemon *d, const struct csv_ho_msg *m, struct csv_msg_ho *want)
 {
+	const struct csv_machine_node *dst = csv_node_by_id(d, m->plan.dst.nodeid);
+	struct csv_ho_msg *prepare = calloc(1, sizeof(*prepare));
+
+	CSV_ASSERT(prepare);
+	prepare->kind = CSV_HO_MSG_PREPARE;
+	snprintf(want->dst_node, sizeof(want->dst_node), "%s", dst ? dst->name : "");
+	return prepare;
+}
+
+static void prepare_disk(struct csv_daemon *d, const struct csv_ho_msg *m)
+{
+	struct csv_msg_ho want = { 0 };
+	struct csv_ho_msg *prepare = new_prepare(d, m, &want);
 	struct csv_why why;
 
 	csv_why_init(&why);
-	if (plan_by_disk(d, m, want, &prepare->plan, &why))
-		return;
-	csv_history_expect(d, prepare->plan.id);
-	csv_driver_handoff(d, prepare);
+	if (!plan_by_disk(d, m, &want, &prepare->plan, &why)) {
+		csv_history_expect(d, prepare->plan.id);
+		csv_driver_handoff(d, prepare);
+	}
+	free(prepare);
 }
 
-static void prepare_vm(struct csv_daemon *d, const struct csv_ho_msg *m, struct csv_msg_ho *want,
-		       struct csv_ho_msg *prepare)
+/* It runs a second time if the allocator had to run first. */
+static void prepare_vm(struct csv_daemon *d, struct wish *w)
 {
-	struct wish *w = calloc(1, sizeof(*w));
+	struct csv_msg_ho want = { 0 };
+	struct csv_ho_msg *prepare = new_prepare(d, w->m, &want);
 	struct csv_why why;
 	enum csv_err err;
 
+	csv_why_init(&why);
+	err = plan_by_name(d, w->m, &want, &prepare->plan, &why);
+	if (err == CSV_NOENT && may_be_unknown()) {
+		forget(w); /* it will be asked for again */
+	} else if (err) {
+		refuse(d, w, err, why.text);
+	} else if (w->allocated || (err = csv_monitored_allocate_tpm(d, &prepare->plan, &w->allocator)) == CSV_NOENT) {
+		end_older(d, w->m->plan.vm);
+		csv_history_expect(d, prepare->plan.id);
+		w->token = prepare->token = csv_handoff_token();
+		csv_driver_handoff(d, prepare);
+	} else if (err) {
+		refuse(d, w, err, "cannot start csv-handoff to prepare the TPM's state");
+	}
+	free(prepare);
+}
+
+static void on_allocated(void *arg, int status)
+{
+	struct wish *w = arg;
+
+	w->complaint[strcspn(w->complaint, "\n")] = 0;
+	w->allocated = !status;
+	if (w->allocated)
+		prepare_vm(w->d, w);
+	else
+		refuse(w->d, w, CSV_IO, *w->complaint ? w->complaint : "the TPM's state could not be written in time");
+}
+
+static struct wish *new_wish(struct csv_daemon *d, const struct csv_ho_msg *m)
+{
+	struct wish *w = calloc(1, sizeof(*w));
+
 	CSV_ASSERT(w);
+	w->d = d;
 	w->m = malloc(sizeof(*m));
 	CSV_ASSERT(w->m);
 	*w->m = *m;
+	w->allocator = (struct csv_helper){
+		.loop = d->loop, .ended = on_allocated, .arg = w, .text = w->complaint, .size = sizeof(w->complaint)
+	};
 	csv_list_push_back(&wishes, &w->link);
-	csv_why_init(&why);
-	err = plan_by_name(d, m, want, &prepare->plan, &why);
-	if (err == CSV_NOENT && may_be_unknown()) {
-		forget(w); /* it will be asked for again */
-		return;
-	}
-	if (err) {
-		refuse(d, w, err, why.text);
-		return;
-	}
-	end_older(d, m->plan.vm);
-	csv_history_expect(d, prepare->plan.id);
-	w->token = prepare->token = csv_handoff_token();
-	csv_driver_handoff(d, prepare);
+	return w;
 }
 
 static void prepare(struct csv_daemon *d, const struct csv_ho_msg *m)
 {
 	const struct csv_machine_node *dst = csv_node_by_id(d, m->plan.dst.nodeid);
-	struct csv_ho_msg *prepare = calloc(1, sizeof(*prepare));
-	struct csv_msg_ho want = { 0 };
 
-	CSV_ASSERT(prepare);
-	prepare->kind = CSV_HO_MSG_PREPARE;
-	if (dst && dst != csv_node_self(d) && !is_known(d, m)) {
-		snprintf(want.dst_node, sizeof(want.dst_node), "%s", dst->name);
-		(*m->plan.vm ? prepare_vm : prepare_disk)(d, m, &want, prepare);
-	}
-	free(prepare);
+	if (!dst || dst == csv_node_self(d) || is_known(d, m))
+		return;
+	if (*m->plan.vm)
+		prepare_vm(d, new_wish(d, m));
+	else
+		prepare_disk(d, m);
 }
 
 static void look(struct csv_daemon *d, struct wish *w)
 {
 	struct csv_handoff_reply r;
 
-	if (csv_machine_handoff_reply(d->machine, w->token, &r) && r.err)
+	if (w->token && csv_machine_handoff_reply(d->machine, w->token, &r) && r.err)
 		refuse(d, w, r.err, r.why);
 	else if (csv_ho_find(csv_machine_handoffs(d->machine), w->m->id))
 		forget(w);

@@ -16,8 +16,9 @@
  *
  * prints the handoff as soon as the destination's VM may be started, and at the end how it went: two lines of JSON.
  *
- * csvlockd runs `csv-handoff guest --qmp SOCKET [--resume]` to find out whether a migrated guest has arrived, and
- * `csv-handoff settle --id ID --pid QEMU` to commit or abort the handoff of a QEMU without locks.
+ * csvlockd runs `csv-handoff guest --qmp SOCKET [--resume]` to find out whether a migrated guest has arrived,
+ * `csv-handoff settle --id ID --pid QEMU [--tpm]` to commit or abort the handoff of a QEMU without locks, and
+ * `csv-handoff allocate --pid SWTPM` before it prepares that of a TPM's state in a qcow2 image.
  *
  * Without an id the VM's latest handoff from this node is meant (abort: or to it).  Output and exit codes are csvadm's.
  * Killing it changes nothing of what is under way (H4): run it again, or ask `csvadm handoff status`.
@@ -32,6 +33,7 @@
 #include "lib/base/version.h"
 #include "lib/text/number.h"
 #include "migrate/qemu/guest.h"
+#include "migrate/source/allocate.h"
 #include "migrate/source/driver.h"
 #include "migrate/source/history.h"
 #include "migrate/source/settle.h"
@@ -47,7 +49,7 @@
 struct args {
 	const char *verb, *vm, *to, *id, *definition, *qmp;
 	uint32_t pid, blackout; /* ms */
-	bool fetches, records, settles, resume;
+	bool fetches, records, settles, resume, tpm;
 	char **paths; /* of fetch */
 	unsigned npaths;
 };
@@ -77,6 +79,7 @@ static bool parse(int argc, char **argv, struct args *a)
 		{ "qmp", required_argument, NULL, 'q' },
 		{ "max-blackout", required_argument, NULL, 'b' },
 		{ "resume", no_argument, NULL, 'r' },
+		{ "tpm", no_argument, NULL, 'T' },
 		{ 0 },
 	};
 	uint64_t n;
@@ -95,6 +98,8 @@ static bool parse(int argc, char **argv, struct args *a)
 			a->qmp = optarg;
 		else if (opt == 'r')
 			a->resume = true;
+		else if (opt == 'T')
+			a->tpm = true;
 		else if (opt == 'p' && csv_number(optarg, 1, INT32_MAX, &n))
 			a->pid = (uint32_t)n;
 		else if (opt == 'b' && csv_number(optarg, 1, BLACKOUT_MAX_MS, &n))
@@ -112,7 +117,9 @@ static bool parse(int argc, char **argv, struct args *a)
 	a->settles = !strcmp(a->verb, "settle") && a->id && a->pid;
 	if (!strcmp(a->verb, "guest"))
 		return a->qmp && !a->npaths;
-	if (a->resume)
+	if (!strcmp(a->verb, "allocate"))
+		return a->pid && !a->npaths;
+	if (a->resume || (a->tpm && !a->settles))
 		return false;
 	return a->fetches ? a->vm && a->npaths : !a->npaths && (a->vm || a->id);
 }
@@ -263,7 +270,7 @@ static enum csv_err run(struct csv_client *cl, const char *self, const struct ar
 		return csv_request_prepare(cl, &p, DECIDE_MS, answer, why);
 	err = find_id(cl, self, a, req, id, why);
 	if (!err && a->settles)
-		return csv_settle(cl, id, (pid_t)a->pid, answer, why);
+		return csv_settle(cl, id, (pid_t)a->pid, a->tpm, answer, why);
 	if (!err && a->records)
 		return csv_request_find(cl, id, OPEN_MS, answer, why);
 	return err ? err : csv_request(cl, req, id, DECIDE_MS, answer, why);
@@ -361,6 +368,18 @@ static int check_guest(const struct args *a)
 	return csv_err_exit(err);
 }
 
+static int allocate_tpm(const struct args *a)
+{
+	struct csv_why why;
+	enum csv_err err;
+
+	csv_why_init(&why);
+	err = csv_allocate_tpm((pid_t)a->pid, &why);
+	if (err)
+		fprintf(stderr, "%s\n", why.text);
+	return csv_err_exit(err);
+}
+
 static int bad_usage(void)
 {
 	fputs(usage, stderr);
@@ -384,6 +403,8 @@ int main(int argc, char **argv)
 		return bad_usage();
 	if (!strcmp(a.verb, "guest"))
 		return check_guest(&a);
+	if (!strcmp(a.verb, "allocate"))
+		return allocate_tpm(&a);
 	attaches = !strcmp(a.verb, "attach");
 	if (attaches ? !a.vm || !a.to || !a.qmp
 		     : !(a.records || a.settles || find_verb(a.verb, &req)) ||

@@ -7,8 +7,8 @@
 
 #include "migrate/source/request.h"
 
-/* AGAIN: the migration is still under way, and nothing was asked for. */
-enum csv_err csv_settle(struct csv_client *cl, const uint8_t id[CSV_HO_ID], pid_t qemu,
+/* has_tpm: the destination may be waiting to store a TPM's state.  AGAIN: the migration is still under way. */
+enum csv_err csv_settle(struct csv_client *cl, const uint8_t id[CSV_HO_ID], pid_t qemu, bool has_tpm,
 			struct csv_request_answer *answer, struct csv_why *why);
 
 #endif

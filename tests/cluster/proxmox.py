@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""Does to QEMU, swtpm and the volume what Proxmox VE 9 and csvfs-pve do. The guest writes and reports records.
+"""Does to QEMU, swtpm and the volume what Proxmox VE 9 does, and calls the plugin. The guest writes records.
 
 As on a real node, a VM is known only by its scope. The scopes are in a cgroup hierarchy of the test's own.
 """
@@ -10,7 +10,7 @@ import shutil
 import subprocess
 import uuid
 
-from harness.instance import BIN
+from harness.instance import BIN, ROOT
 from harness.wait import wait_until
 from plainvm import PORT
 from vm import bootsector, qmp
@@ -54,7 +54,9 @@ class Storage:
     """The VM's files: a linked clone of a template, and a TPM."""
 
     def __init__(self, node, place, tmp_path, tpm="raw"):
-        self.folder, self.tmp_path = f"{place}/images/{VMID}", tmp_path
+        self.place, self.folder, self.tmp_path = place, f"{place}/images/{VMID}", tmp_path
+        self.more = []  # further disks and CDs, as QEMU's arguments
+        self.uri = None  # of migrations, in place of TCP
         self.disk, self.tpm = f"{self.folder}/vm-{VMID}-disk-0.qcow2", f"{self.folder}/vm-{VMID}-disk-1.{tpm}"
         self.template = f"{place}/images/9000/base-9000-disk-0.qcow2"
         self.snapshots = []  # the oldest first
@@ -65,7 +67,19 @@ class Storage:
         node.run(["sh", "-ec", f"""mkdir -p {self.folder} {os.path.dirname(self.template)}
             qemu-img convert -O qcow2 {image} {self.template}; chmod 444 {self.template}; chattr +i {self.template}
             qemu-img create -q -f qcow2 -F qcow2 -b ../9000/{os.path.basename(self.template)} {self.disk}
-            qemu-img create -q -f {tpm} {self.tpm} 4M"""])
+            qemu-img create -q -f {tpm} {self.tpm} 4M
+            printf san1:{VMID}/{os.path.basename(self.tpm)},size=4M >{place}/tpmstate0"""])
+
+    def on_volume(self, *paths):
+        return [path for path in paths if str(path).startswith(self.folder)]
+
+    def plugin(self, node, call, *paths):
+        """Each task of Proxmox is a new process. Without paths, the call is for the VM's files on the volume."""
+        volumes = [f"{VMID}/{os.path.basename(path)}" for path in paths or self.on_volume(self.disk, self.tpm)]
+        done = node.run(["sh", "-c", 'echo "$0" | "$@"', " ".join([call, "task", *volumes]), "env",
+                         f"PATH={BIN}:/usr/bin", "perl", "-t", ROOT / "tests/cluster/pve-storage.pl",
+                         ROOT / "pve/CsvfsPlugin.pm", self.place])
+        assert (json.loads(done.stdout), done.stderr) == ({"result": []}, "")
 
     def snapshot_path(self, name):
         return f"{self.folder}/snap-{name}-{os.path.basename(self.disk)}"
@@ -89,8 +103,9 @@ class Storage:
 class Vm:
     """The VM's processes on one node. Proxmox connects to the monitor for each command."""
 
-    def __init__(self, node, storage, log, scoped=True):
-        self.node, self.storage, self.log = node, storage, log
+    def __init__(self, node, storage, log, scoped=True, declares=False):
+        """Unless it `declares`, the plugin is that of release 0.3.0."""
+        self.node, self.storage, self.log, self.declares = node, storage, log, declares
         self.prefix = ["sh", "-c", f'echo $$ >{SCOPE}/cgroup.procs && exec "$@"', "sh"]
         if not scoped:
             node.run(["mkdir", "-p", RUN])
@@ -118,13 +133,14 @@ class Vm:
         self.launch("swtpm", "socket", "--tpm2", "--terminate", "--tpmstate", f"backend-uri=file://{state}",
                     "--ctrl", f"type=unixio,path={TPM}", ready=TPM)
 
-    def fetch(self):
-        """The plugin's activate_volume."""
-        self.node.run([BIN / "csv-handoff", "fetch", "--vm", NAME, self.storage.disk])
+    def activate(self, incoming):
+        if self.declares:
+            self.storage.plugin(self.node, "arrive" if incoming else "activate")
+        elif incoming:
+            self.node.run([BIN / "csv-handoff", "fetch", "--vm", NAME, self.storage.disk])
 
     def start(self, incoming=False):
-        if incoming:
-            self.fetch()
+        self.activate(incoming)
         self.start_tpm()
         self.launch(QEMU, "-name", "web", "-no-shutdown", "-machine", "pc", "-accel", "tcg,tb-size=32",
                     "-smp", "1,maxcpus=2", "-m", "32", "-nodefaults", "-display", "none",
@@ -134,7 +150,7 @@ class Vm:
                     "-device", "tpm-tis,tpmdev=tpm", "-object", "throttle-group,id=limits",
                     "-blockdev", json.dumps(throttled(self.storage.chain())),
                     "-device", f"virtio-blk-pci,id=disk,drive={DRIVE},bootindex=1,werror=stop,rerror=stop",
-                    *["-incoming", "defer", "-S"] * incoming, ready=MONITOR)
+                    *self.storage.more, *["-incoming", "defer", "-S"] * incoming, ready=MONITOR)
         self.status()
         return self
 
@@ -146,7 +162,7 @@ class Vm:
         return self.ask("query-status")["status"]
 
     def send_to(self, other):
-        uri = f"tcp:{other.node.address('mig')}:{PORT}"
+        uri = self.storage.uri or f"tcp:{other.node.address('mig')}:{PORT}"
         other.ask("migrate-incoming", uri=uri)
         self.ask("migrate", uri=uri)
 

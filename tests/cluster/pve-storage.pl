@@ -38,7 +38,16 @@ package PVE::Tools {
     }
 }
 
+# The file tpmstate0 in the storage stands for that line of the VM's configuration.
+package PVE::QemuConfig {
+    sub load_config { return { tpmstate0 => scalar qx(cat $main::folder/tpmstate0) } }
+}
+
 package PVE::Storage::DirPlugin {
+    sub activate_volume { return }
+    sub deactivate_volume { return }
+    sub filesystem_path { return "$_[1]{path}/images/$_[2]" }
+    sub parse_volname { return $_[1] =~ m{^(\d+)/(.*\.(\w+))\z} ? ('images', $2, $1, undef, undef, 0, $3) : () }
     sub activate_storage { mkdir("$_[2]{path}/images") or $!{EEXIST} or die "cannot create the folder: $!\n" }
     sub volume_size_info { return -s "$_[1]{path}/$_[3]" }
 
@@ -49,6 +58,7 @@ package PVE::Storage::DirPlugin {
 }
 
 my ($file, $path) = map { /(.*)/ } @ARGV;
+our $folder = $path;
 require $file;
 my ($plugin, $scfg) = ('PVE::Storage::Custom::CsvfsPlugin', { path => $path });
 
@@ -61,9 +71,12 @@ sub status {
 }
 
 my %calls = (status => \&status, size => sub { $plugin->volume_size_info($scfg, 'san1', 'disk.raw') });
+$calls{activate} = sub { $plugin->activate_volume('san1', $scfg, $_) for @_; return };
+$calls{arrive} = sub { local $ENV{PVE_MIGRATED_FROM} = 'source'; $calls{activate}->(@_) };
+$calls{deactivate} = sub { $plugin->deactivate_volume('san1', $scfg, $_) for @_; return };
 $| = 1;
 while (<STDIN>) {
-    my ($call, $where) = split;
+    my ($call, $where, @volumes) = /(\S+)/g;
     $in_task = !!$where;
-    print encode_json(eval { +{ result => [$calls{$call}->()] } } // { error => $@ }), "\n";
+    print encode_json(eval { +{ result => [$calls{$call}->(@volumes)] } } // { error => $@ }), "\n";
 }
