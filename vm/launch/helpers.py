@@ -52,6 +52,8 @@ def is_locked(record: Path) -> bool:
 
 def open_process(pid: int, record: Path) -> int | None:
     """The lock is checked last, because it proves that the pid has not been reused."""
+    if not is_locked(record):  # The pid may now be that of a thread, which pidfd_open refuses.
+        return None
     with contextlib.suppress(ProcessLookupError):
         process = os.pidfd_open(pid)
         if is_locked(record):
