@@ -83,11 +83,14 @@ static int write_note(int fd, off_t at, pid_t pid)
 /* A pidfd tells of an end only when all files of the process are closed, which its lock on a file would not. */
 static int wait_gone(const struct holder *h, int socket)
 {
-	int fd = h->pid > 0 ? pidfd_open(h->pid, 0) : -1;
-	int err = 0;
+	int fd, err = 0;
 
+	/* The pid may now be that of a thread, which pidfd_open() refuses. */
+	if (h->pid <= 0 || csv_process_start(h->pid) != h->start)
+		return 0;
+	fd = pidfd_open(h->pid, 0);
 	if (fd < 0)
-		return h->pid <= 0 || errno == ESRCH ? 0 : errno;
+		return errno == ESRCH ? 0 : errno;
 	/* A number is used again, but not one whose pidfd was open before. */
 	if (csv_process_start(h->pid) == h->start && closed_while_waiting(socket, fd, -1))
 		err = ECANCELED;

@@ -6,6 +6,7 @@
 #include <stdint.h>
 #include <errno.h>
 #include <poll.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -125,6 +126,30 @@ static void test_csvlockd_goes_meanwhile(void **state)
 	stop(&one);
 }
 
+/* Notes its own id as that of a holder that started at another time, and takes the turn. */
+static void *take_after_own_id(void *result)
+{
+	char path[sizeof(folder) + 16];
+	FILE *note;
+
+	snprintf(path, sizeof(path), "%s/dlm-vol.pid", folder);
+	note = fopen(path, "w");
+	if (note && fprintf(note, "%d 1\n", (int)gettid()) > 0 && !fclose(note))
+		*(int *)result = csv_dlm_turn_take("vol", -1);
+	unlink(path);
+	return NULL;
+}
+
+static void test_pid_of_last_holder_is_now_a_thread(void **state)
+{
+	pthread_t thread;
+	int result = -1;
+
+	assert_int_equal(pthread_create(&thread, NULL, take_after_own_id, &result), 0);
+	assert_int_equal(pthread_join(thread, NULL), 0);
+	assert_int_equal(result, 0);
+}
+
 static int setup(void **state)
 {
 	return mkdtemp(folder) && !setenv("CSV_RUN_DIR", folder, 1) ? 0 : -1;
@@ -143,6 +168,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_one_after_the_other),
 		cmocka_unit_test(test_keeper),
+		cmocka_unit_test(test_pid_of_last_holder_is_now_a_thread),
 		cmocka_unit_test(test_csvlockd_goes_meanwhile),
 	};
 
