@@ -69,7 +69,10 @@ def test_handle_of_a_removed_file_is_stale(volume, mnt):
 
 
 def test_calls_on_a_file_that_was_removed_after_its_lookup(mnt):
-    """The ESTALE table of docs/internals/POSIX.md. Through an O_PATH descriptor, the kernel's retry also finds the old inode."""
+    """The ESTALE table of docs/internals/POSIX.md.
+
+    Through an O_PATH descriptor, the kernel's retry also finds the old inode.
+    """
     # The file is never opened. After a close it would stay usable until the kernel's RELEASE, which comes later.
     os.mknod(mnt / "file")
     fd = os.open(mnt / "file", os.O_PATH)
