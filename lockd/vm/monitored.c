@@ -72,7 +72,7 @@ void csv_monitored_ask(struct csv_daemon *d, const struct csv_handoff *h, pid_t 
 	};
 	/* It has no time limit, because it must keep the monitor for as long as the commit is undecided. */
 	if (!csv_helper_fork(helper, 0))
-		run_verb(helper, "settle", qemu, csv_hex(id, h->plan.id, CSV_HO_ID), has_tpm ? "--tpm" : NULL);
+		run_verb(helper, "settle", qemu, csv_hex(id, h->plan.id, CSV_HO_ID), has_tpm ? "--with-tpm" : NULL);
 }
 
 /* swtpm has no handle of its own if qemu-storage-daemon exports its state. */

@@ -17,7 +17,7 @@
  * prints the handoff as soon as the destination's VM may be started, and at the end how it went: two lines of JSON.
  *
  * csvlockd runs `csv-handoff guest --qmp SOCKET [--resume]` to find out whether a migrated guest has arrived,
- * `csv-handoff settle --id ID --pid QEMU [--tpm]` to commit or abort the handoff of a QEMU without locks, and
+ * `csv-handoff settle --id ID --pid QEMU [--with-tpm]` to commit or abort the handoff of a QEMU without locks, and
  * `csv-handoff allocate --pid SWTPM` before it prepares that of a TPM's state in a qcow2 image.
  *
  * Without an id the VM's latest handoff from this node is meant (abort: or to it).  Output and exit codes are csvadm's.
@@ -71,16 +71,11 @@ static bool bad_option(int opt)
 static bool parse(int argc, char **argv, struct args *a)
 {
 	static const struct option longs[] = {
-		{ "vm", required_argument, NULL, 'v' },
-		{ "to", required_argument, NULL, 't' },
-		{ "id", required_argument, NULL, 'i' },
-		{ "pid", required_argument, NULL, 'p' },
-		{ "definition", required_argument, NULL, 'd' },
-		{ "qmp", required_argument, NULL, 'q' },
-		{ "max-blackout", required_argument, NULL, 'b' },
-		{ "resume", no_argument, NULL, 'r' },
-		{ "tpm", no_argument, NULL, 'T' },
-		{ 0 },
+		{ "vm", required_argument, NULL, 'v' },		  { "to", required_argument, NULL, 't' },
+		{ "id", required_argument, NULL, 'i' },		  { "pid", required_argument, NULL, 'p' },
+		{ "definition", required_argument, NULL, 'd' },	  { "qmp", required_argument, NULL, 'q' },
+		{ "max-blackout", required_argument, NULL, 'b' }, { "resume", no_argument, NULL, 'r' },
+		{ "with-tpm", no_argument, NULL, 'T' },		  { 0 },
 	};
 	uint64_t n;
 	int opt;
