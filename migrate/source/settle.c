@@ -4,16 +4,12 @@
  * state.  A monitor serves one client at a time, so keeping it until the commit is decided keeps that command away.
  *
  * QEMU holds its global lock from the guest's stop until it has sent the last device, so its monitor is silent if the
- * destination stops reading.  The destination does that while its swtpm stores the TPM's state, which waits for the
- * commit.  QEMU has flushed its disks by then.  So the disks move early if the kernel shows QEMU blocked in this way.
- * The monitor is asked afterwards, and the disks are taken back if the guest has not left.
+ * destination stops reading.  backlog.c ends that wait.
  */
 #include "migrate/source/settle.h"
 
 #include <fcntl.h>
 #include <poll.h>
-#include <pthread.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -22,23 +18,12 @@
 #include "lib/text/json.h"
 #include "lib/vm/monitor.h"
 #include "migrate/qemu/qmp.h"
-#include "migrate/source/blocked.h"
+#include "migrate/source/backlog.h"
 
 #define QMP_MS 10000
 #define DECIDE_MS 120000
 #define FINISH_MS 1000 /* for the last devices' state, which follows that of a TPM */
 #define POLL_MS 2
-#define BLOCKED_MS 50 /* without a wake-up */
-
-/* The thread that watches QEMU while its monitor is asked.  Only that thread uses `cl` until it is joined. */
-struct watch {
-	struct csv_client *cl;
-	const uint8_t *id;
-	pid_t qemu;
-	pthread_t thread;
-	atomic_bool stop;
-	bool committed;
-};
 
 static enum csv_err open_monitor(pid_t qemu, struct csv_qmp **q, struct csv_why *why)
 {
@@ -102,52 +87,18 @@ static enum csv_err decide(struct csv_qmp *q, enum csv_ho_request *request, stru
 	return csv_fail(why, CSV_AGAIN, "", "the destination writes already, but the migration is %s", migration);
 }
 
-static void commit_early(struct watch *w)
-{
-	struct csv_request_answer answer = { 0 };
-
-	if (!csv_request_find(w->cl, w->id, QMP_MS, &answer, NULL) &&
-	    !csv_blocked_writes_later(w->qemu, json_object_get(answer.json, "files")) && csv_blocked_state(w->qemu))
-		w->committed = !csv_request(w->cl, CSV_HO_REQ_COMMIT, w->id, DECIDE_MS, &answer, NULL);
-	json_decref(answer.json);
-}
-
-static void *watch_qemu(void *arg)
-{
-	struct watch *w = arg;
-	uint64_t last = 0;
-	double since = 0;
-
-	while (!poll(NULL, 0, POLL_MS) && !w->stop) {
-		uint64_t state = csv_blocked_state(w->qemu);
-
-		if (!state || state != last) {
-			last = state;
-			since = csv_mono_ms_exact();
-		} else if (csv_mono_ms_exact() > since + BLOCKED_MS) {
-			commit_early(w);
-			break;
-		}
-	}
-	return NULL;
-}
-
 enum csv_err csv_settle(struct csv_client *cl, const uint8_t id[CSV_HO_ID], pid_t qemu, bool has_tpm,
 			struct csv_request_answer *answer, struct csv_why *why)
 {
-	struct watch w = { .cl = cl, .id = id, .qemu = qemu };
-	bool watches = has_tpm && !csv_thread_start(&w.thread, watch_qemu, &w);
 	enum csv_ho_request request = CSV_HO_REQ_ABORT;
 	struct csv_qmp *q = NULL;
-	enum csv_err err = open_monitor(qemu, &q, why);
+	enum csv_err err;
 
+	if (has_tpm)
+		csv_backlog_allow(qemu);
+	err = open_monitor(qemu, &q, why);
 	if (!err)
 		err = decide(q, &request, why);
-	w.stop = true;
-	if (watches)
-		pthread_join(w.thread, NULL);
-	if (w.committed && request == CSV_HO_REQ_ABORT)
-		request = CSV_HO_REQ_TAKEBACK;
 	if (!err)
 		err = csv_request(cl, request, id, DECIDE_MS, answer, why);
 	if (q)

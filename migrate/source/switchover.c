@@ -15,6 +15,7 @@
 #include <poll.h>
 
 #include "migrate/core/item.h"
+#include "migrate/source/backlog.h"
 #include "migrate/source/driver_int.h"
 
 #define POLL_MS 2
@@ -134,11 +135,14 @@ static enum csv_err continue_and_commit(struct drive *d)
 	/* Another orchestrator's incoming QEMU may lock its images only when it is told to run. */
 	bool watched = (d->r->handoff.ho.launch & CSV_HO_ITEM_LOCKED) && !d->attached;
 	/* While its swtpm waits, the destination reads nothing.  The remaining devices may not fit the socket's
-	 * buffers. */
+	 * buffers.  Then we commit early, or enlarge the buffer if QEMU still has to write an image. */
 	bool may_stall = d->layout.has_tpm && !d->layout.writes_at_close;
 	int timeout_ms = may_stall ? STALL_MS : SWITCH_MS;
-	enum csv_err err = let_qemu_continue(d, timeout_ms);
+	enum csv_err err;
 
+	if (d->layout.has_tpm && !may_stall)
+		csv_backlog_allow(csv_qmp_peer(d->q));
+	err = let_qemu_continue(d, timeout_ms);
 	if (!err)
 		err = wait_completed(d, timeout_ms);
 	if (err != CSV_TIMEOUT || !may_stall)

@@ -2,7 +2,7 @@
 """csvadm migrate succeeds only if the guest runs at the destination, and a VM with a TPM commits like any other."""
 import signal
 import subprocess
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 
 import pytest
 
@@ -126,24 +126,29 @@ def test_destination_fails_after_it_has_loaded_the_tpm(cluster, place, qcow2, ho
     assert csvadm(n2, "vhd", "info", f"{place}/tpm/.lock")["lease"]["node"] == "n1"
 
 
-@pytest.mark.parametrize("answer", ["go", "late"])
-def test_tpm_with_small_socket_buffers(cluster, place, qcow2, hooks, answer):  # noqa: F811
-    """The source's QEMU cannot finish while the destination's swtpm waits for the commit."""
+@pytest.mark.parametrize("answer, disk", [("go", "disk0.raw"), ("late", "disk0.raw"), (None, "web1.qcow2")])
+def test_tpm_with_small_socket_buffers(cluster, place, qcow2, hooks, answer, disk):  # noqa: F811
+    """The destination reads nothing while its swtpm waits for the commit. A disk with a bitmap cannot move early."""
     n1, n2 = cluster.nodes[:2]
-    start_with_tpm(n1, place, "disk0.raw")
+    start_with_tpm(n1, place, disk)
     limits = [(node, name, node.run(["sysctl", "-n", name]).stdout.strip())
               for node, name in ((n1, "net.ipv4.tcp_wmem"), (n2, "net.ipv4.tcp_rmem"))]
     try:
         for node, name, _ in limits:
             node.run(["sysctl", "-w", f"{name}=4096 4096 4096"])
-        with held_monitor(n1, "/run/csvfs/vm/web1.qmp", "migrate-continue") as proxy:
-            proxy.stdin.write(f"{answer}\n")
+        with held_monitor(n1, "/run/csvfs/vm/web1.qmp", "migrate-continue") if answer else nullcontext() as proxy:
+            if answer:
+                proxy.stdin.write(f"{answer}\n")
             ends = {step["name"]: step["end_ms"] for step in migrate(n1, n2)["steps"]}
     finally:
         for node, name, before in limits:
             node.run(["sysctl", "-w", f"{name}={before}"])
-    assert ends["storage_handoff"] < ends["final_copy"]
     goes_on(n2)
+    if disk == "disk0.raw":
+        assert ends["storage_handoff"] < ends["final_copy"]
+    else:
+        with monitor_of(n2) as monitor:
+            assert has_sound_bitmap(monitor)
 
 
 def test_attach_limits_the_commit(cluster, web2):  # noqa: F811
