@@ -104,33 +104,39 @@ void csv_handoffs_closed(struct csv_handoffs *hs, uint64_t ino, uint64_t last_io
 	pthread_mutex_unlock(&hs->mutex);
 }
 
-static unsigned leaving_inodes(struct csv_handoffs *hs, uint64_t ino, struct csv_res *inodes)
+/* The caller has the mutex. */
+static const struct ho_bundle *leaving_with(struct csv_handoffs *hs, uint64_t ino)
 {
-	unsigned n = 0;
+	const struct ho_bundle *last = NULL;
 
-	pthread_mutex_lock(&hs->mutex);
-	csv_list_each(const struct ho_bundle, b, &hs->bundles, link) {
-		if (!b->undecided || b->src.slot != hs->cfg.fs->slot || !csv_ho_has(b, ino))
-			continue;
-		for (n = 0; n < b->nfiles; n++)
-			inodes[n] = csv_res(CSV_RES_INODE, b->file[n].ref.ino);
-	}
-	pthread_mutex_unlock(&hs->mutex);
-	return n;
+	csv_list_each(const struct ho_bundle, b, &hs->bundles, link)
+		if (b->undecided && b->src.slot == hs->cfg.fs->slot && csv_ho_has(b, ino))
+			last = b;
+	return last;
 }
 
 bool csv_handoffs_is_leaving(struct csv_handoffs *hs, uint64_t ino)
 {
-	struct csv_res inodes[CSV_HO_FILES_MAX];
+	bool is_leaving;
 
-	return leaving_inodes(hs, ino, inodes) > 0;
+	pthread_mutex_lock(&hs->mutex);
+	is_leaving = leaving_with(hs, ino);
+	pthread_mutex_unlock(&hs->mutex);
+	return is_leaving;
 }
 
 enum csv_err csv_handoffs_bring_home(struct csv_handoffs *hs, uint64_t ino)
 {
 	struct csv_res inodes[CSV_HO_FILES_MAX];
+	const struct ho_bundle *b;
+	unsigned n;
 
-	return csv_journal_sync_many(hs->cfg.fs, inodes, leaving_inodes(hs, ino, inodes));
+	pthread_mutex_lock(&hs->mutex);
+	b = leaving_with(hs, ino);
+	for (n = 0; b && n < b->nfiles; n++)
+		inodes[n] = csv_res(CSV_RES_INODE, b->file[n].ref.ino);
+	pthread_mutex_unlock(&hs->mutex);
+	return csv_journal_sync_many(hs->cfg.fs, inodes, n);
 }
 
 bool csv_handoffs_may_return(struct csv_handoffs *hs, uint64_t ino, const char *vm)
