@@ -233,7 +233,9 @@ sub role_of {
     my ($name, $vmid, $is_base) = ($class->parse_volname($volname))[1, 2, 5];
     return if !$class->is_disk($volname) || $is_base;
     my $config = eval { PVE::QemuConfig->load_config($vmid, $ENV{PVE_MIGRATED_FROM}) } or return;
-    return ("pve-$vmid", 'cloudinit') if $name =~ /^vm-$vmid-cloudinit\b/;
+
+    # The configuration has no other mark for this medium (drive_is_cloudinit() in qemu-server).
+    return ("pve-$vmid", 'cloudinit') if $name =~ /^(?:vm-\d+-)?cloudinit\.\w+\z/;
     my $is_tpm = grep { s/^(?:file|volume)=//r eq "$storeid:$volname" } split(/,/, $config->{tpmstate0} // '');
     return ("pve-$vmid", $is_tpm ? 'tpm' : 'disk');
 }

@@ -11,6 +11,7 @@
 #include "csv/attributes.h"
 #include "lib/text/json.h"
 #include "lib/text/path.h"
+#include "lib/vm/owner_record.h"
 
 /* ---- the attribute ---- */
 
@@ -18,15 +19,14 @@ json_t *csv_vm_owner_read(const char *path)
 {
 	static char text[XATTR_SIZE_MAX];
 	ssize_t length = getxattr(path, CSV_XATTR_OWNER, text, sizeof(text));
-	json_t *record = length > 0 ? json_loadb(text, (size_t)length, 0, NULL) : NULL;
+	json_t *record = NULL;
 	struct stat st;
 
 	if (length < 0 && errno != ENODATA && errno != ENOENT && errno != EOPNOTSUPP)
 		return NULL;
-	if (record && !stat(path, &st) && (ino_t)csv_json_int(record, "inode") == st.st_ino)
-		return record;
-	json_decref(record);
-	return json_object();
+	if (length > 0 && !stat(path, &st))
+		record = csv_owner_record_parse(text, (size_t)length, st.st_ino);
+	return record ?: json_object();
 }
 
 /* The record names its file's inode, so that it does not count on a copy. */

@@ -331,7 +331,7 @@ void csv_link_hello(const struct csv_mount *m, struct csv_msg_hello *h)
 {
 	memset(h, 0, sizeof(*h));
 	h->role = CSV_ROLE_FS;
-	h->watched = 1 | CSV_HELLO_WAITS;
+	h->watched = 1 | CSV_HELLO_WAITS | CSV_HELLO_STRANGERS;
 	h->engine = m->opts.lock == CSV_MOUNT_CPG   ? CSV_ENGINE_CPG
 		    : m->opts.lock == CSV_MOUNT_DLM ? CSV_ENGINE_DLM
 						    : CSV_ENGINE_AUTO;

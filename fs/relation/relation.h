@@ -14,6 +14,7 @@
 #include <strings.h>
 
 #include "csv/relation.h"
+#include "fs/image/relatives.h"
 #include "fs/request/job.h"
 #include "lib/vhd/vhd.h"
 
@@ -32,10 +33,6 @@ struct relation_place {
 };
 
 /* Which attributes a file has.  They may be out of date. */
-struct relation_summary {
-	bool placed, is_child, is_parent, has_history;
-};
-
 struct relation_list {
 	struct csv_iref *refs; /* the caller frees it */
 	size_t count;
@@ -71,7 +68,6 @@ static inline bool relation_is_child_name(const char *name)
 
 /* ---- store.c ---- */
 
-enum csv_err relation_summarize(struct csv_freq *r, struct csv_iref file, struct relation_summary *s);
 /* NODATA: the file has no record. */
 enum csv_err relation_read(struct csv_freq *r, struct csv_iref file, struct relation *rel);
 /* The same.  STALE: the file is gone, or has no name. */

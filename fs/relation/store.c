@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "csv/history.h"
 #include "csv/ioctl.h"
 #include "fs/meta/op.h"
 #include "fs/meta/xattr.h"
@@ -15,23 +14,6 @@
 static bool starts_with(const char *name, const char *prefix)
 {
 	return !strncmp(name, prefix, strlen(prefix));
-}
-
-static bool note_name(void *arg, const char *name, size_t len)
-{
-	struct relation_summary *s = arg;
-
-	s->placed |= !strcmp(name, CSV_RELATION_PLACE);
-	s->is_child |= !strcmp(name, CSV_RELATION_PARENT);
-	s->is_parent |= starts_with(name, CSV_RELATION_CHILD);
-	s->has_history |= !strcmp(name, CSV_XATTR_HISTORY);
-	return true;
-}
-
-enum csv_err relation_summarize(struct csv_freq *r, struct csv_iref file, struct relation_summary *s)
-{
-	*s = (struct relation_summary){ 0 };
-	return csv_xattr_list(&r->ctx, file, note_name, s);
 }
 
 /* ---- the child's record ---- */

@@ -4,5 +4,6 @@
 #define CSV_LIB_HELLO_H
 
 #define CSV_HELLO_WAITS 2u /* this csvfs makes an incoming VM's swtpm wait for the commit */
+#define CSV_HELLO_STRANGERS 4u /* it sets csv_msg_handle.stranger */
 
 #endif

@@ -38,6 +38,7 @@ struct scan {
 	struct csv_ho_plan *report;
 	char *text;
 	bool found, asked, old_csvfs;
+	bool knows_strangers; /* the csvfs of the handle that is being visited */
 };
 
 static int index_of(const struct csv_ho_plan *p, const struct csv_ho_file *f)
@@ -137,6 +138,7 @@ static void visit_handle(void *arg, uint64_t peer, const struct csv_msg_handle *
 	if (!fs)
 		return;
 	s->old_csvfs |= !(fs->hello.watched & CSV_HELLO_WAITS);
+	s->knows_strangers = fs->hello.watched & CSV_HELLO_STRANGERS;
 	s->visit(s, h, &f, fs->hello.mount);
 }
 
@@ -168,7 +170,7 @@ static const char *tail(const char *path)
 static bool is_own(const struct scan *s, const struct csv_msg_handle *h)
 {
 	return csv_ho_is_monitored(s->plan->uri) && csv_scope_is_vm(h->vm) && !strcmp(h->vm, s->plan->vm) &&
-	       !h->stranger;
+	       s->knows_strangers && !h->stranger;
 }
 
 static void add_file(struct scan *s, const struct csv_msg_handle *h, const struct csv_ho_file *f, const char *mount)

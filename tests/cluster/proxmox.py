@@ -91,6 +91,13 @@ class Storage:
             below = block_node(self.snapshot_path(name), name, backing=below)
         return block_node(self.disk, "top", backing=below)
 
+    def add_overlay(self, node):
+        """Puts a new file on top of the chain, and returns its path."""
+        overlay, below = f"{self.folder}/overlay.qcow2", self.chain()
+        node.run(["qemu-img", "create", "-qu", "-f", "qcow2", "-F", "qcow2", "-b", self.disk, overlay, str(DISK_SIZE)])
+        self.chain = lambda: block_node(overlay, "overlay", backing=below)
+        return overlay
+
     def lost(self, node, log):
         copy = self.tmp_path / "copy.raw"
         node.run(["qemu-img", "convert", "-U", "-O", "raw", self.disk, copy])
@@ -153,6 +160,14 @@ class Vm:
                     *self.storage.more, *["-incoming", "defer", "-S"] * incoming, ready=MONITOR)
         self.status()
         return self
+
+    def assert_turned_away(self):
+        """Starts the incoming VM. csvfs must end it, and the guest must go on."""
+        with contextlib.suppress(ConnectionError):
+            self.start(incoming=True)
+        wait_until("the destination's end", lambda: self.children[-1].poll() is not None, 30)
+        assert last_handoff(self.node)["outcome"] == "kept"
+        self.log.wait_records(10, 30)
 
     def ask(self, command, **arguments):
         with qmp.Client(self.node.path(MONITOR)) as monitor:

@@ -1,11 +1,15 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A node of release 0.3.0 beside a new one, on a volume with clones: locks, migration, redirected I/O and recovery."""
+import copy
+
 import pytest
 
+import proxmox
 from guest import NAME, DirectGuest
 from harness.instance import MOUNT_POINT, VOLUME
 from test_0_2_nodes import migrate_every_device, share_locks, write_through
 from versions import NEW, V0_3, both_orders
+from vm.seriallog import SerialLog
 
 pytestmark = pytest.mark.qemu
 
@@ -48,3 +52,22 @@ def test_nodes_work_together(start_cluster, tmp_path, victim, survivor):
     assert [node.mount_identity() for node in cluster.nodes] == before
 
     guest.kill_host_and_check(here, there)
+
+
+def test_a_wrong_overlay_on_an_old_mount(start_cluster, tmp_path):
+    """An old csvfs does not say whose file it is, so a new csvlockd must not take it for a new disk of the VM."""
+    cluster = start_cluster(NEW, V0_3)
+    n1, n2 = cluster.nodes
+    n2.install(NEW)
+    n2.restart_lockd()
+    storage = proxmox.Storage(n1, MOUNT_POINT, tmp_path)
+    with proxmox.scopes(cluster.nodes), SerialLog(tmp_path / "serial.log") as log:
+        source, target = proxmox.Vm(n1, storage, log), proxmox.Vm(n2, copy.copy(storage), log)
+        try:
+            source.start()
+            log.wait_records(10, 60)
+            target.storage.add_overlay(n2)
+            target.assert_turned_away()
+        finally:
+            target.end()
+            source.end()

@@ -64,6 +64,12 @@ def much_device_state(storage, node):
     storage.uri = f"unix:{storage.tmp_path}/migration"
 
 
+def bitmap_and_lazy_refcounts(storage, node):
+    """QEMU writes both after it has sent the devices' state, and needs the lease for that."""
+    node.run(["qemu-img", "amend", "-o", "lazy_refcounts=on", storage.disk])
+    node.run(["qemu-img", "bitmap", "--add", storage.disk, "nightly"])
+
+
 def disk_elsewhere(storage, node):
     old, storage.disk = storage.disk, storage.tmp_path / "disk.qcow2"
     node.run(["qemu-img", "convert", "-O", "qcow2", old, storage.disk])
@@ -75,7 +81,7 @@ def drive(name, path, options):
 
 
 def local_disk_and_cds(storage, node):
-    storage.local, storage.iso = storage.tmp_path / "local.raw", f"{storage.folder}/install.iso"
+    storage.local, storage.iso = storage.tmp_path / "local.raw", f"{storage.folder}/vm-100-cloudinit.old.raw"
     storage.cloudinit = f"{storage.folder}/vm-100-cloudinit.raw"
     storage.local.write_bytes(b"local" * (1 << 18))
     node.run(["truncate", "-s", "4M", storage.cloudinit, storage.iso])
@@ -149,9 +155,11 @@ def tpm_complaints(vm):
     return swtpm.communicate()[1]
 
 
-@pytest.mark.parametrize("pve", [vm_with("raw", much_device_state)], indirect=True)
+@pytest.mark.parametrize("pve", [vm_with("raw", much_device_state, bitmap_and_lazy_refcounts)], indirect=True)
 def test_the_tpm_does_not_wait_for_a_source_that_waits_for_it(pve):
     assert migrate(pve, pve.cluster.nodes[1])["outcome"] == "moved"
+    bitmap, = (each for node in pve.vm.ask("query-named-block-nodes") for each in node.get("dirty-bitmaps", []))
+    assert bitmap["count"] and not bitmap.get("inconsistent")
     assert tpm_complaints(pve.vm) == ""
 
 
@@ -196,6 +204,8 @@ def test_cloud_init_and_a_local_disk_that_moves_to_the_volume(pve):
         return node.run(words, check=False).stderr
 
     assert rewrite(n1, storage.cloudinit) == "" and n2.path(storage.cloudinit).read_bytes().startswith(b"local")
+    assert "busy" in rewrite(n1, storage.iso)
+    storage.plugin(n1, "activate", storage.iso)
     assert "busy" in rewrite(n1, storage.iso) and "busy" in rewrite(n2, storage.cloudinit)
     assert "busy" in n1.run(["rm", storage.cloudinit], check=False).stderr
     n1.run([BIN / "csv-vm-parse", "declare", storage.iso, NAME, "cloudinit"])
@@ -234,23 +244,22 @@ def test_a_migration_that_takes_a_while(pve):
     assert migrate(pve, n2)["outcome"] == "moved"
 
 
-@pytest.mark.parametrize("wrong", ["snapshot", "overlay"])
+@pytest.mark.parametrize("wrong", ["snapshot", "overlay", "disk of another VM"])
 def test_a_destination_with_the_wrong_disk_is_ended(pve, wrong):
     """Otherwise the migration would complete, and Proxmox would end the only QEMU that has the disks."""
     pve.vm.snapshot("one")
-    target, storage = pve.make(pve.cluster.nodes[1]), copy.copy(pve.storage)
-    storage.chain = lambda: proxmox.block_node(storage.snapshot_path("one"), "top")
-    if wrong == "overlay":
-        overlay = f"{storage.folder}/overlay.qcow2"
-        target.node.run(["qemu-img", "create", "-qu", "-f", "qcow2", "-F", "qcow2", "-b", storage.disk, overlay,
-                         str(proxmox.DISK_SIZE)])
-        storage.chain = lambda: proxmox.block_node(overlay, "overlay", backing=pve.storage.chain())
-    target.storage = storage
-    with contextlib.suppress(ConnectionError):
-        target.start(incoming=True)
-    wait_until("the destination's end", lambda: target.children[-1].poll() is not None, 30)
-    assert last_handoff(target.node)["outcome"] == "kept"
-    pve.log.wait_records(10, 30)
+    target = pve.make(pve.cluster.nodes[1])
+    storage = target.storage = copy.copy(pve.storage)
+    if wrong == "snapshot":
+        storage.chain = lambda: proxmox.block_node(storage.snapshot_path("one"), "top")
+    elif wrong == "overlay":
+        storage.plugin(target.node, "activate", storage.add_overlay(target.node))
+    else:
+        other = f"{storage.folder}/vm-101-disk-0.raw"
+        target.node.run(["truncate", "-s", "4M", other])
+        target.node.run([BIN / "csv-vm-parse", "declare", other, "pve-101", "disk"])
+        storage.more = drive("second", other, "if=virtio")
+    target.assert_turned_away()
 
 
 def test_resize_backup_and_move_disk(pve):
