@@ -318,6 +318,11 @@ pid_t csv_qmp_peer(const struct csv_qmp *q)
 	return getsockopt(q->fd, SOL_SOCKET, SO_PEERCRED, &peer, &(socklen_t){ sizeof(peer) }) ? 0 : peer.pid;
 }
 
+int csv_qmp_fd(const struct csv_qmp *q)
+{
+	return q->fd;
+}
+
 void csv_qmp_close(struct csv_qmp *q)
 {
 	if (q->fd >= 0)

@@ -25,6 +25,7 @@ void csv_qmp_on_silence(struct csv_qmp *q, int interval_ms, void (*check)(void *
 void csv_qmp_cut_migration(struct csv_qmp *q);
 /* The process that listens at the other end, or 0. */
 pid_t csv_qmp_peer(const struct csv_qmp *q);
+int csv_qmp_fd(const struct csv_qmp *q);
 void csv_qmp_close(struct csv_qmp *q);
 /*
  * Runs a command.  args: taken, may be NULL.  *result: what it returned, the caller's; NULL: not wanted.

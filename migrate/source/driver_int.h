@@ -28,6 +28,7 @@ struct drive {
 	bool attached; /* somebody else migrates the VM, and starts and ends it */
 	bool left;     /* somebody began to migrate it, and was killed */
 	bool prepared, migrating;
+	bool blocked;	   /* QEMU did not answer when the migration was given up */
 	bool asked, moved; /* the commit may happen from now on; it has */
 	bool reconnected;  /* cl is our own: csvlockd was restarted */
 	bool unreachable;  /* csvlockd has not come back */

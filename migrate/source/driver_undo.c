@@ -2,8 +2,11 @@
 /* A migration that does not work out: whose the disks are, where the guest is, and making both true together. */
 #include <limits.h>
 #include <poll.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 #include "lib/text/json.h"
 #include "migrate/source/driver_int.h"
@@ -100,22 +103,6 @@ static void cancel(struct drive *d, double deadline)
 	}
 }
 
-/*
- * A QEMU that is stopping its guest waits for the disks, and does not answer while their volume is paused.  It then
- * waits before the switch-over, and only our cancel lets the guest run again.  So this has no time limit.  The
- * handoff stays open meanwhile, so that the next command can continue if this one is killed (left.c).
- */
-static void await_cancellable(struct drive *d)
-{
-	if (!d->q || csv_qmp_run(d->q, "query-status", NULL, QMP_MS, NULL, NULL) != CSV_TIMEOUT)
-		return;
-	if (d->o->warn)
-		d->o->warn(d->o->warn_arg,
-			   "QEMU does not answer, perhaps because a volume is paused; waiting to cancel "
-			   "the migration, or the guest would stay stopped");
-	csv_qmp_run(d->q, "query-status", NULL, INT_MAX, NULL, NULL);
-}
-
 /* The disks are the guest's here: it is to go on. False: it does not, and `why` says what is in the way. */
 static bool resume(struct drive *d, struct csv_why *why)
 {
@@ -148,6 +135,52 @@ static bool resume(struct drive *d, struct csv_why *why)
 	return true;
 }
 
+/* The child has none of the caller's pipes, locks and signal handlers, so nobody waits for it. */
+[[noreturn]] static void resume_when_qemu_answers(struct drive *d)
+{
+	unsigned monitor = (unsigned)csv_qmp_fd(d->q);
+	struct csv_why why;
+
+	setsid();
+	signal(SIGTERM, SIG_DFL);
+	close_range(0, monitor - 1, 0);
+	close_range(monitor + 1, ~0u, 0);
+	csv_why_init(&why);
+	csv_qmp_cut_migration(d->q);
+	_exit(csv_qmp_run(d->q, "query-status", NULL, INT_MAX, NULL, NULL) || !resume(d, &why));
+}
+
+/*
+ * A QEMU that is stopping its guest waits for the disks, and does not answer while their volume is paused.  It then
+ * waits before the switch-over, and only a cancel lets the guest run again.  A child process sends that however late
+ * QEMU answers, and ends with QEMU otherwise.  So a QEMU that hangs for good does not hold up the command or a drain.
+ */
+static bool resume_in_background(struct drive *d, struct csv_why *why)
+{
+	double deadline = csv_mono_ms_exact() + RESUME_MS;
+	pid_t child = fork();
+	int status;
+
+	if (child < 0)
+		return resume(d, why);
+	if (!child)
+		resume_when_qemu_answers(d);
+	if (d->o->warn)
+		d->o->warn(d->o->warn_arg,
+			   "QEMU does not answer, perhaps because a volume is paused; waiting to cancel the migration");
+	while (waitpid(child, &status, WNOHANG) != child) {
+		if (csv_mono_ms_exact() > deadline) {
+			csv_fail(why, CSV_IO, "check the VM's volumes with csvadm status",
+				 "QEMU does not answer; process %d will cancel the migration when it does", (int)child);
+			return false;
+		}
+		poll(NULL, 0, POLL_MS);
+	}
+	if (status)
+		csv_fail(why, CSV_IO, "", "QEMU has ended, or stops it again and again");
+	return !status;
+}
+
 static enum csv_err kept(struct drive *d)
 {
 	char reason[sizeof(d->why->text)];
@@ -155,11 +188,11 @@ static enum csv_err kept(struct drive *d)
 
 	d->r->outcome = CSV_HO_KEPT;
 	csv_why_init(&stuck);
-	if (resume(d, &stuck))
+	if (d->blocked ? resume_in_background(d, &stuck) : resume(d, &stuck))
 		return d->why->err = CSV_KEPT;
 	snprintf(reason, sizeof(reason), "%s", d->why->text);
 	csv_why_init(d->why);
-	return csv_fail(d->why, CSV_IO, "start it on this node",
+	return csv_fail(d->why, CSV_IO, *stuck.hint ? stuck.hint : "start it on this node",
 			"the disks are on this node as before, but the guest does not run (%s): %s", stuck.text,
 			reason);
 }
@@ -182,8 +215,8 @@ enum csv_err csv_drive_stay(struct drive *d, enum csv_err err)
 
 	if (!d->prepared && !d->migrating)
 		return err;
-	if (d->migrating && !d->asked && !d->attached)
-		await_cancellable(d);
+	d->blocked = d->migrating && !d->asked && d->q &&
+		     csv_qmp_run(d->q, "query-status", NULL, QMP_MS, NULL, NULL) == CSV_TIMEOUT;
 	csv_why_init(&refused);
 	if (d->prepared && d->r->outcome != CSV_HO_KEPT)
 		err = csv_drive_ask(d, CSV_HO_REQ_ABORT, &refused);

@@ -117,6 +117,28 @@ def test_agent_is_killed(cluster, web2):
         log.wait_records(20, 30)
 
 
+def test_agent_is_interrupted_while_qemu_hangs(cluster, web2):
+    """The agent does not wait for QEMU, and yet the guest runs again once QEMU wakes up."""
+    vm, log, start = web2
+    set_pause(vm)
+    with Agent(cluster) as agent:
+        agent.prepared()
+        with start() as incoming:
+            wait_until("the agent to listen", lambda: {"capability": "events", "state": True} in
+                       vm.monitor.execute("query-migrate-capabilities"))
+            agent.child.send_signal(signal.SIGSTOP)
+            vm.monitor.execute("migrate", uri=incoming.uri)
+            wait_until("QEMU to wait", lambda: vm.monitor.execute("query-migrate")["status"] == "pre-switchover", 30)
+            vm.child.send_signal(signal.SIGSTOP)
+            agent.child.send_signal(signal.SIGINT)
+            agent.child.send_signal(signal.SIGCONT)
+            code, done, err = agent.result()
+            vm.child.send_signal(signal.SIGCONT)
+            wait_until("the guest to run", vm.runs, 30)
+    assert (code, done["outcome"]) == (FAILED, "kept") and "will cancel the migration" in err, (code, done, err)
+    log.wait_records(20, 30)
+
+
 def test_qemu_would_not_wait(cluster, web2):
     """Without the capability the guest would leave before its disks: the migration is cancelled."""
     vm, log, start = web2
