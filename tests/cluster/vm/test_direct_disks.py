@@ -170,12 +170,15 @@ def test_checkpoints_backups_and_refusals(web1, place, tmp_path, disks):  # noqa
             assert "cannot shut down" in refused(n1, BUSY, "vm", "stop", "web1", "--timeout", "0")
             assert "paused again" in refused(n1, BUSY, "vm", "resume", "web1")
         wait_until("the pause", lambda: csvadm(n1, "vm", "show", "web1")["guest"] == "io-error")
+        moved = web1.try_to_migrate()
+        assert not moved.returncode and "stays paused on n2" in moved.stderr, moved.stderr
     finally:
         web1.shell("rm filler")
-    wait_until("the space", lambda: not n1.run([BIN / "csvadm", "vm", "resume", "web1"], check=False).returncode)
-    goes_on(n1)
-    assert not run(n1, 0, "vm", "show", "web1").stderr
-    assert "\nE" not in records(n1)[web1.logged[0]:]
+    n2 = web1.nodes[1]
+    wait_until("the space", lambda: not n2.run([BIN / "csvadm", "vm", "resume", "web1"], check=False).returncode)
+    goes_on(n2)
+    assert not run(n2, 0, "vm", "show", "web1").stderr
+    assert "\nE" not in records(n1)[web1.logged[0]:] + records(n2)[web1.logged[1]:]
 
 
 def test_create_makes_direct_disks(nodes, place, tmp_path):  # noqa: F811

@@ -22,6 +22,7 @@
 #include "tools/csvadm/vm/ha.h"
 #include "tools/csvadm/vm/target.h"
 #include "tools/csvadm/volume/claims.h"
+#include "tools/csvadm/vm/waiting.h"
 
 #define DECIDE_MS 120000
 #define SETTLE_MS 3000
@@ -315,7 +316,7 @@ static enum csv_err migrate(struct csv_call *c, struct csv_client *cl, struct wi
 	struct csv_migrate_report r;
 	time_t began = time(NULL);
 	enum csv_err err;
-	bool managed;
+	bool managed, stalled;
 	int hold;
 
 	if (stop) /* of several, in a drain, this one has not begun */
@@ -330,7 +331,13 @@ static enum csv_err migrate(struct csv_call *c, struct csv_client *cl, struct wi
 	w->o.warn = show_warning;
 	w->o.warn_arg = c;
 	csv_progress_line("%s: starting the incoming VM on %s", w->o.vm, w->o.to);
+	stalled = csv_stalls_pause_guest(c->run_dir, w->o.vm);
 	err = csv_migrate(cl, &w->o, &r, &c->why);
+	if (!err && stalled)
+		csv_warning(c,
+			    "%s was paused because a direct disk waits, and stays paused on %s; "
+			    "when its volume has space, run csvadm vm resume there",
+			    w->o.vm, w->o.to);
 	if (r.handoff.have) {
 		c->result = csv_migrate_json(&w->o, &r);
 		remember(c, began, err);
