@@ -4,6 +4,7 @@
 
 cpgtool.py GROUP sit COUNT           joins, says "joined", and stops itself; continued, it dispatches the COUNT it has missed
 cpgtool.py GROUP send BYTES SIZE     multicasts BYTES in messages of SIZE and dispatches until all have come back
+cpgtool.py GROUP tick MS             multicasts one byte every MS milliseconds until it is killed
 
 A line of JSON tells what was delivered: {"count": n, "bytes": n, "seconds": s}.
 """
@@ -108,9 +109,18 @@ def send(member, total, size):
     member.tell(time.monotonic() - begin)
 
 
+def tick(member, ms):
+    while True:
+        member.send(b"x")
+        time.sleep(ms / 1000)
+        member.dispatch(0)
+
+
 if __name__ == "__main__":
     joined = Member(sys.argv[1])
     if sys.argv[2] == "sit":
         sit(joined, int(sys.argv[3]))
+    elif sys.argv[2] == "tick":
+        tick(joined, int(sys.argv[3]))
     else:
         send(joined, int(sys.argv[3]), int(sys.argv[4]))

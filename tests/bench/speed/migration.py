@@ -3,12 +3,13 @@
 import contextlib
 import os
 import statistics
-from collections.abc import Iterator, Sequence
+import sys
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 from agents import Agent
 from harness import Cluster, signals
-from harness.instance import MOUNT_POINT
+from harness.instance import MOUNT_POINT, ROOT
 from moves import Disks, Guest, MemoryTarget, percentile
 from plainvm import make_disks
 from vm import paths
@@ -19,6 +20,7 @@ from .rows import Row, Stage
 from .runner import Case, Sample
 
 DISKS, GIB = 4, 1 << 30
+TICK_MS = 4
 MIGRATIONS_PER_SECOND, MOVES_PER_SECOND = 3, 100  # for each of --seconds, so that every case has the same count
 
 
@@ -75,9 +77,19 @@ def migrations(guest: Guest, count: int) -> Sample:
     return sample | ({"step_ms": statistics.median(each["step"] for each in found)} if guest.hook else {})
 
 
-def migrating(stage: Stage, candidate: Candidate, variant: str, guest: Guest, versus: Sequence[str]) -> Case:
+def beside_messages(guest: Guest, count: int) -> Sample:
+    """Shows what corosync alone adds where the nodes share their processors. A handoff sends far more than this."""
+    with guest.nodes[0].popen([sys.executable, ROOT / "tests/cluster/cpgtool.py", "bench", "tick", TICK_MS]) as ticker:
+        try:
+            return migrations(guest, count)
+        finally:
+            ticker.kill()
+
+
+def migrating(stage: Stage, candidate: Candidate, variant: str, guest: Guest, versus: Sequence[str],
+              sample: Callable[[Guest, int], Sample] = migrations) -> Case:
     count = max(1, round(MIGRATIONS_PER_SECOND * stage.seconds))
-    return Case(candidate.name, variant, partial(migrations, guest, count), versus)
+    return Case(candidate.name, variant, partial(sample, guest, count), versus)
 
 
 def pause(stage: Stage) -> Iterator[Case]:
@@ -88,7 +100,9 @@ def pause(stage: Stage) -> Iterator[Case]:
 
 
 def pause_on_views(stage: Stage) -> Iterator[Case]:
-    yield migrating(stage, stage.bed[FILE], "", stopped_guest(stage, stage.bed[FILE], "views", False), [])
+    plain = stopped_guest(stage, stage.bed[FILE], "views", False)
+    yield migrating(stage, stage.bed[FILE], "", plain, [])
+    yield migrating(stage, stage.bed[FILE], f"a message every {TICK_MS} ms", plain, [FILE], beside_messages)
     for variant, kind in (("raw", "raw"), ("VHDX", "vhdx")):
         for each in stage.having(*BUILDS):
             yield migrating(stage, each, variant, stopped_guest(stage, each, kind, False, kind), [FILE])

@@ -25,6 +25,7 @@ STREAM = Load("write", MIB, 4, at_least=4 * BUDGET_MIB)
 FLUSHED_STREAM = replace(STREAM, unflushed=UNFLUSHED)
 NO_COPIES, NONVOLATILE = "no copies", "write_cache=nonvolatile"
 FLUSH_S, NEIGHBOUR_S = 0.1, 5
+SEGMENT = 256 << 10  # As the manual advises. With tgt's default, the target is slower than any budget of copies.
 
 
 def stream(stage: Stage, candidate: Candidate, image: Path, variant: str, load: Load = STREAM) -> Sample:
@@ -79,10 +80,10 @@ def slow_flush(stage: Stage) -> Iterator[Case]:
     for each, variant in [(stage.bed[THIS], NO_COPIES), *((each, "") for each in stage.having(*BUILDS))]:
         assert each.cluster
         node = each.cluster.nodes[-1 if variant else 0]
-        if variant:
-            node.run([node.bin / "csvadm", "umount", MOUNT_POINT])
-            node.options = [*node.options, NONVOLATILE]
-            csvfs.mount(node, each.cluster.lun)
+        each.cluster.target.admin("update", "target", "--name", "MaxRecvDataSegmentLength", "--value", SEGMENT)
+        node.run([node.bin / "csvadm", "umount", MOUNT_POINT])
+        node.options = [*node.options, *([NONVOLATILE] if variant else [])]
+        csvfs.mount(node, each.cluster.lun)
         image = stage.image(Candidate(each.name, node.path(MOUNT_POINT)))
         yield Case(each.name, variant, partial(sample, each, image), [] if variant else [f"{THIS}, {NO_COPIES}"])
 
