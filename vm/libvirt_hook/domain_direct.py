@@ -32,20 +32,20 @@ def is_ours(address: str) -> bool:
     return Path(address).parent == SOCKETS and len(os.fsencode(address)) <= PATH_MAX
 
 
-def check_memory(xml: ElementTree.Element) -> None:
+def memory_fault(xml: ElementTree.Element, with_modules: bool = True) -> str | None:
     """The guest can put a request's data into any of its memory, and csvfs has to reach it there."""
     def is_shared(access: str | None) -> bool:
         return access == "shared" if access else xml.find("memoryBacking/access[@mode='shared']") is not None
 
-    cells, modules = xml.findall("cpu/numa/cell"), xml.findall("devices/memory")
+    cells, modules = xml.findall("cpu/numa/cell"), xml.findall("devices/memory") if with_modules else []
     faults = {
         "is not in a memfd": xml.find("memoryBacking/source[@type='memfd']") is None,
         "is private": not all(map(is_shared, [*([cell.get("memAccess") for cell in cells] or [None]),
                                               *(module.get("access") for module in modules)])),
         "lies in a file": any(module.get("model") not in ("dimm", "virtio-mem") for module in modules)}
-    for fault in (fault for fault, applies in faults.items() if applies):
-        raise LaunchError(f"a direct disk cannot use the domain's memory, because some of it {fault}. All of it needs"
-                          f" <source type='memfd'/> and <access mode='shared'/> in <memoryBacking>")
+    return next((f"a direct disk cannot use the domain's memory, because some of it {fault}. All of it needs"
+                 f" <source type='memfd'/> and <access mode='shared'/> in <memoryBacking>"
+                 for fault, applies in faults.items() if applies), None)
 
 
 def check(xml: ElementTree.Element) -> list[tuple[str, File, ElementTree.Element]]:
@@ -74,8 +74,6 @@ def check(xml: ElementTree.Element) -> list[tuple[str, File, ElementTree.Element
             raise LaunchError(f"{path!a} cannot be a direct disk; use a raw image or a view on a csvfs volume")
         images.check_direct(file, any(xml.find(pages) is not None for pages in HUGE_PAGES))
         found.append((address, file, matching[0]))
-    if found:
-        check_memory(xml)
     return found
 
 
@@ -106,9 +104,16 @@ def claim(address: str, vm: str, node: Node) -> IO[str]:
         return file
 
 
-def start(vm: str, xml: ElementTree.Element, node: Node) -> None:
-    """Before libvirt starts QEMU, which by default uses a queue for each processor."""
-    for address, file, disk in check(xml):
+def start(vm: str, xml: ElementTree.Element, node: Node, is_restore: bool) -> None:
+    """Before libvirt starts QEMU, which by default uses a queue for each processor.
+
+    Nobody can refuse a module that is plugged into a running domain, or the save of that domain. To refuse its restore
+    would lose the guest. So it runs as it did before, and a request for that memory stops the disk (D1).
+    """
+    disks = check(xml)
+    if disks and (fault := memory_fault(xml, with_modules=not is_restore)):
+        raise LaunchError(fault)
+    for address, file, disk in disks:
         SOCKETS.mkdir(parents=True, exist_ok=True)
         for folder in (SOCKETS, SOCKETS.parent):
             folder.chmod(folder.stat().st_mode | 0o111)

@@ -58,6 +58,9 @@ def run(name: str, operation: str, node: Node) -> int:
     holder, bases = node.run_file(vm, "holder"), node.run_file(vm, "bases")  # lib/vm/vmfile.h
     refusal = node.run_file(vm, "refusal")  # the id of refused memory, and the reason
 
+    def is_restore() -> bool:
+        return restoring.exists() and restoring.read_text() == (run_of(xml) or "")
+
     def handoff(verb: str, *paths: str, stderr: int | None = None) -> "subprocess.CompletedProcess[bytes]":
         return subprocess.run(["csv-handoff", verb, "--vm", vm, "--", *paths],
                               stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=stderr)
@@ -96,8 +99,7 @@ def run(name: str, operation: str, node: Node) -> int:
         for file in (node.run_file(vm, "writer"), runs, reverting, holder, bases):
             file.unlink(missing_ok=True)
         remove_past_states(name)
-        is_restore = restoring.exists() and restoring.read_text() == (run_of(xml) or "")
-        revert = None if is_restore else snapshots.revert()
+        revert = None if is_restore() else snapshots.revert()
         domain_stale.check(xml, snapshots, revert.bases if revert else [], node)
         if revert:
             saved.admit(xml, node, revert=revert)
@@ -111,7 +113,7 @@ def run(name: str, operation: str, node: Node) -> int:
         domain_disks.check_views(xml, node)
         domain_direct.finish(vm, xml, node)
         helpers.finish(vm, node)
-        domain_direct.start(vm, xml, node)
+        domain_direct.start(vm, xml, node, is_restore())
     elif operation == "plug":
         path = os.fsdecode(sys.stdin.buffer.read())
         if disk := find(path):

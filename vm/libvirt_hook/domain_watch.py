@@ -4,7 +4,8 @@
 libvirt calls no hook for a snapshot or a pivot, but it rewrites the domain's status file. The watcher follows that file
 and ends with QEMU. It keeps nothing open on the volume, except the disks of a restored guest that has not run yet.
 
-It also ends a domain that waits for a migration if one of its direct disks has lost its process.
+It also ends a domain that waits for a migration if one of its direct disks has lost its process, and warns of
+added memory that such a disk cannot use.
 """
 import contextlib
 import ctypes
@@ -23,7 +24,7 @@ from launch import direct, helpers
 from launch.errors import LaunchError
 from launch.node import Node
 
-from . import domain, domain_revert, libvirt_rpc, runs, saved
+from . import domain, domain_direct, domain_revert, libvirt_rpc, runs, saved
 from .domain_switches import ACTIVE_DOMAINS, Switches, left_files, remove_past_states
 
 IN_MODIFY = 0x2
@@ -115,6 +116,17 @@ def refuse_guest(name: str, qemu: int, disk: str, errors: Path) -> None:
         signal.pidfd_send_signal(qemu, signal.SIGCONT)
 
 
+def warn_of_memory(name: str, xml: ElementTree.Element, errors: Path) -> bool:
+    """Returns whether there was a reason. libvirt calls no hook before it plugs memory in."""
+    fault = domain_direct.memory_fault(xml) if domain.direct_leases(xml) else None
+    if fault:
+        warning = f"csvfs: {name!a}: {fault}. Unplug what was added, or the disk may stop"
+        syslog.syslog(syslog.LOG_WARNING, warning)
+        with contextlib.suppress(OSError), errors.open("a") as file:
+            print(warning, file=file)
+    return bool(fault)
+
+
 def name_runs(name: str, xml: ElementTree.Element, qemu: int, log: runs.Log, changes: Changes,
               ready: threading.Event, holder: Path) -> None:
     """A thread, because libvirt may keep it waiting. An incoming migration would do so for its whole length.
@@ -145,7 +157,7 @@ def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, switches: 
           log: runs.Log, held: dict[str, saved.Hold], changes: Changes) -> ElementTree.Element:
     """Returns the last XML when the process descriptor qemu says that QEMU has ended."""
     vm = domain.vm_name(name, xml)
-    living, failed = helpers.of(vm, node), False
+    living, failed, warned = helpers.of(vm, node), False, False
     while True:
         for disk in helpers.take_ended(living):
             with contextlib.suppress(ProcessLookupError):
@@ -171,6 +183,7 @@ def watch(name: str, xml: ElementTree.Element, node: Node, qemu: int, switches: 
             if not failed:
                 syslog.syslog(syslog.LOG_WARNING, f"csvfs: cannot record the disks of {name!a}, will retry: {error}")
             failed = True
+        warned = warned or warn_of_memory(name, xml, node.run_file(vm, "err"))
         if qemu in changes.wait([qemu, *helpers.descriptors(living)], RETRY_S if failed else None):
             return xml
 

@@ -177,7 +177,7 @@ def test_mistakes_backups_and_saved_memory(hosts, web1, place, tmp_path):  # noq
                            ("disk0.raw", "a.vhdx", "Append @raw")):
         web1.xml.write_text(web1.text.replace(old, new))
         assert text in host.virsh("create", web1.xml, check=False).stderr
-    web1.xml.write_text(web1.text)
+    web1.xml.write_text(web1.text.replace("</devices>", f"</devices>{SLOTS}"))
     host.virsh("define", web1.xml)
     host.virsh("start", "web1")
     web1.goes_on()
@@ -187,6 +187,10 @@ def test_mistakes_backups_and_saved_memory(hosts, web1, place, tmp_path):  # noq
     copy.write_text(copy.read_text().replace(str(web1.log), str(tmp_path / "web2.log")))
     host.virsh("create", f"{VMS}/web2/web2.xml")
     assert adm(node, "vhd", "info", f"{VMS}/web2/web2-disk0.raw")["lease"]["vm"] == "web2"
+    # libvirt asks nobody before it plugs memory in, or saves it.
+    (tmp_path / "dimm.xml").write_text(private)
+    host.virsh("attach-device", "web1", tmp_path / "dimm.xml", "--live")
+    wait_until("the warning", lambda: "is private" in node.path("/run/csvfs/vm/web1.err").read_text())
     host.virsh("managedsave", "web1")
     host.virsh("start", "web1")
     web1.goes_on()
