@@ -10,6 +10,7 @@
 #include "csv/history.h"
 #include "csv/relation.h"
 #include "lib/base/files.h"
+#include "lib/base/reserve.h"
 #include "lib/vhd/impl.h"
 
 struct fd_file {
@@ -74,19 +75,16 @@ static enum csv_err fd_set_size(struct csv_vhd_file *f, uint64_t size)
 	return result(TEMP_FAILURE_RETRY(ftruncate(csv_vhd_file_fd(f), size)));
 }
 
-static enum csv_err change_space(struct csv_vhd_file *f, int mode, uint64_t off, uint64_t len)
-{
-	return result(TEMP_FAILURE_RETRY(fallocate(csv_vhd_file_fd(f), mode | FALLOC_FL_KEEP_SIZE, off, len)));
-}
-
 static enum csv_err fd_allocate(struct csv_vhd_file *f, uint64_t off, uint64_t len)
 {
-	return change_space(f, 0, off, len);
+	return result(TEMP_FAILURE_RETRY(csv_reserve(csv_vhd_file_fd(f), FALLOC_FL_KEEP_SIZE, off, len)));
 }
 
 static enum csv_err fd_zero(struct csv_vhd_file *f, uint64_t off, uint64_t len, bool punch)
 {
-	return change_space(f, punch ? FALLOC_FL_PUNCH_HOLE : FALLOC_FL_ZERO_RANGE, off, len);
+	int mode = punch ? FALLOC_FL_PUNCH_HOLE : FALLOC_FL_ZERO_RANGE;
+
+	return result(TEMP_FAILURE_RETRY(fallocate(csv_vhd_file_fd(f), mode | FALLOC_FL_KEEP_SIZE, off, len)));
 }
 
 static enum csv_err fd_seek_data(struct csv_vhd_file *f, uint64_t off, uint64_t *start, uint64_t *end)

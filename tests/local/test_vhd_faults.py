@@ -12,6 +12,7 @@ import uuid
 
 import pytest
 
+from harness.instance import BIN
 from test_leases import Holder
 from vhds import (BUSY, DAMAGED, FOREIGN, KIB, MIB, MISSING, USAGE, VHDX_HEADERS, _folder, _place,  # noqa: F401
                   _shared_volume, by_csvadm, by_libvhdi, generator, make_chain, patch, refused, run, same, scribble,
@@ -168,6 +169,28 @@ def test_a_full_volume(mnt, suffix):
     (mnt / "filler").unlink()
     vhd("merge", child)
     same(by_csvadm(base), data)
+
+
+def test_a_disk_that_does_not_fit_never_fills_the_volume(mnt, tmp_path):
+    """Every guest with a thin disk would be paused, although the command gives the space back at once."""
+    vhd("create", mnt / "small.vhd", "--size", "1M", "--type", "fixed")
+    with open(mnt / "thin.raw", "wb") as thin:
+        thin.truncate(20 << 30)
+    for words in (["vhd", "create", mnt / "big.vhd", "--size", "20G", "--type", "fixed"],
+                  ["vhd", "resize", mnt / "small.vhd", "--size", "20G"], ["vhd", "share", mnt / "thin.raw"],
+                  ["vm", "create", "big", "--size", "20G", "--volume", mnt, "--accel", "tcg"]):
+        done = subprocess.run(["strace", "-fo", tmp_path / "trace", "-e", "fallocate", BIN / "csvadm", *words],
+                              capture_output=True, text=True, timeout=60, check=False)
+        assert done.returncode == 1 and "space" in done.stderr and "ENOSPC" not in (tmp_path / "trace").read_text()
+    # df is late to show what another node has freed, so the command waits for that.
+    with open(mnt / "filler", "wb") as filler:
+        os.posix_fallocate(filler.fileno(), 0, 2 << 30)
+    with subprocess.Popen([BIN / "csvadm", "vhd", "create", mnt / "fit.vhd", "--size", "3G", "--type", "fixed"]) as job:
+        with pytest.raises(subprocess.TimeoutExpired):
+            job.wait(1)
+        assert os.statvfs(mnt).f_bavail * os.statvfs(mnt).f_frsize > 1 << 30
+        (mnt / "filler").unlink()
+    assert job.returncode == 0
 
 
 # ---- killed ----

@@ -16,6 +16,7 @@
 #include <sys/param.h>
 
 #include "csv/disk.h"
+#include "lib/base/reserve.h"
 #include "lib/vm/image.h"
 #include "tools/csvadm/vhd/children.h"
 #include "tools/csvadm/vhd/describe.h"
@@ -129,7 +130,7 @@ static enum csv_err fill(const char *path, struct csv_why *why)
 	fd = csv_vhd_file_fd(file);
 	csv_meter_begin(&meter, "filling");
 	/* All space is reserved first, so that it is contiguous and a full volume shows at once. */
-	if (fstat(fd, &st) || fallocate(fd, 0, 0, st.st_size))
+	if (fstat(fd, &st) || csv_reserve(fd, 0, 0, (uint64_t)st.st_size))
 		err = fail_errno(why);
 	if (!err)
 		err = unshare_blocks(fd, st.st_size, &meter.progress, why);

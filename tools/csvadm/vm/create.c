@@ -17,6 +17,7 @@
 
 #include "lib/base/files.h"
 #include "lib/base/hex.h"
+#include "lib/base/reserve.h"
 #include "lib/text/json.h"
 #include "lib/text/path.h"
 #include "tools/csvadm/vm/firmware.h"
@@ -306,7 +307,7 @@ static enum csv_err make_disk(struct creation *n, struct csv_vm_device *disk, un
 	if (disk->kind == CSV_VM_CHILD_DISK)
 		return csv_vm_disk_derive(n->c, source, n->handle, disk->path);
 	fd = open(n->handle, O_WRONLY | O_CLOEXEC);
-	if (fd < 0 || fallocate(fd, 0, 0, (off_t)disk->size) || fsync(fd))
+	if (fd < 0 || csv_reserve(fd, 0, 0, disk->size) || fsync(fd))
 		err = fail_errno(n, "allocate", disk->path);
 	if (fd >= 0)
 		close(fd);
