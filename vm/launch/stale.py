@@ -24,7 +24,7 @@ from .files import Entry, File, csvfs_mount, find, on_volume
 from .headers import (XATTR_OVERLAYS, XATTR_PARENT, XATTR_RAW, XATTR_REFUSED, XATTR_REPLACED, XATTR_REPLACES,
                       XATTR_RUINED)
 from .node import Node
-from .resolver import Resolver
+from .resolver import Json, Resolver
 from .verdict import Asker, Finding, State, judge
 
 if TYPE_CHECKING:  # libvirt's hook has no use for that module, which takes long to load.
@@ -88,51 +88,72 @@ def is_removed(name: str) -> bool:
     return name != UNKNOWN and not os.path.exists(name) and csvfs_mount(Path(name).resolve()) is not None
 
 
-def possible_overlays(base: File) -> Iterator[Path]:
-    assert base.entry.parent
-    yield from map(base.path.with_name, os.listdir(base.entry.parent.handle))
-    with contextlib.suppress(OSError):
-        for name in os.getxattr(base.entry.handle, XATTR_OVERLAYS).split(b"\0"):
-            if name.startswith(b"/") and (volume := csvfs_mount(base.entry.path)):
-                path = volume / os.fsdecode(name[1:])
-                if path.parent != base.entry.path.parent:
-                    yield path
+class Search:
+    """Finds overlays. It examines each file once, so the disks of a VM share one search, and nobody keeps it."""
 
+    def __init__(self, resolver: Resolver, disks: Iterable[File] = ()) -> None:
+        """disks: one question covers the files that are newer than these."""
+        self.resolver = resolver
+        self.folders: dict[tuple[int, int], list[Path]] = {}
+        self.statuses: dict[Path, os.stat_result | None] = {}
+        self.answers: dict[Path, Json | None] = {}
+        self.ask(path for disk in disks for path in self.other_files(disk, disk.entry.status.st_mtime_ns))
 
-def other_files(base: File, since_ns: int) -> Iterator[Path]:
-    for path in possible_overlays(base):
-        with contextlib.suppress(OSError):  # It may be gone.
-            status = path.lstat()
-            if (stat.S_ISREG(status.st_mode) and (status.st_dev, status.st_ino) != base.entry.inode
+    def ask(self, paths: Iterable[Path]) -> None:
+        pending = iter([path for path in dict.fromkeys(paths) if path not in self.answers])
+        while some := list(itertools.islice(pending, FILES_PER_QUESTION)):
+            self.answers.update(zip(some, self.resolver.ask("overlays", *some)["overlays"]))
+
+    def possible_overlays(self, base: File) -> Iterator[Path]:
+        folder = base.entry.parent
+        assert folder
+        if folder.inode not in self.folders:
+            self.folders[folder.inode] = list(map(base.path.with_name, os.listdir(folder.handle)))
+        yield from self.folders[folder.inode]
+        with contextlib.suppress(OSError):
+            for name in os.getxattr(base.entry.handle, XATTR_OVERLAYS).split(b"\0"):
+                if name.startswith(b"/") and (volume := csvfs_mount(base.entry.path)):
+                    path = volume / os.fsdecode(name[1:])
+                    if path.parent != base.entry.path.parent:
+                        yield path
+
+    def other_files(self, base: File, since_ns: int) -> Iterator[Path]:
+        for path in self.possible_overlays(base):
+            if path not in self.statuses:
+                try:
+                    self.statuses[path] = path.lstat()
+                except OSError:  # It may be gone.
+                    self.statuses[path] = None
+            status = self.statuses[path]
+            if (status and stat.S_ISREG(status.st_mode) and (status.st_dev, status.st_ino) != base.entry.inode
                     and status.st_mtime_ns >= since_ns):
                 yield path
 
-
-def overlays(base: File, resolver: Resolver, since_ns: int = 0) -> Iterator[tuple[Entry, bool]]:
-    """Each overlay of base, and whether it holds data."""
-    pending = other_files(base, since_ns)
-    while paths := list(itertools.islice(pending, FILES_PER_QUESTION)):
-        for path, overlay in zip(paths, resolver.ask("overlays", *paths)["overlays"]):
+    def overlays(self, base: File, since_ns: int = 0) -> Iterator[tuple[Entry, bool]]:
+        """Each overlay of base, and whether it holds data."""
+        paths = list(self.other_files(base, since_ns))
+        self.ask(paths)
+        for path in paths:
+            overlay = self.answers[path]
             with contextlib.suppress(OSError):
                 if overlay and os.path.samestat(os.stat(overlay["backing"]), base.entry.status):
                     file = None if path.parent == base.path.parent else on_volume(path)
                     yield file.entry if file else Entry(base.entry.parent, path.name), overlay["holds_data"]
 
-
-def newer_overlays(base: File, resolver: Resolver, below: tuple[tuple[int, int], ...] = ()) -> Iterator[Entry]:
-    """The overlays above base that lead to later writes. An older one has been committed into base, or is ruined."""
-    for entry, holds_data in overlays(base, resolver, base.entry.status.st_mtime_ns):
-        with contextlib.suppress(OSError):
-            if (newer := successor(entry)) is not None and not is_removed(newer):
-                end, data_above = descend(newer, entry, resolver)
-                if end is None:
-                    holds_data |= data_above
-                elif holds_data:
-                    continue  # A commit or a mirror has taken its data elsewhere.
-            if holds_data:
-                yield entry
-            elif entry.inode not in below:
-                yield from newer_overlays(File(entry, base.root), resolver, (*below, base.entry.inode))
+    def newer_overlays(self, base: File, below: tuple[tuple[int, int], ...] = ()) -> Iterator[Entry]:
+        """The overlays above base that lead to later writes. An older one was committed into base, or is ruined."""
+        for entry, holds_data in self.overlays(base, base.entry.status.st_mtime_ns):
+            with contextlib.suppress(OSError):
+                if (newer := successor(entry)) is not None and not is_removed(newer):
+                    end, data_above = descend(newer, entry, self.resolver)
+                    if end is None:
+                        holds_data |= data_above
+                    elif holds_data:
+                        continue  # A commit or a mirror has taken its data elsewhere.
+                if holds_data:
+                    yield entry
+                elif entry.inode not in below:
+                    yield from self.newer_overlays(File(entry, base.root), (*below, base.entry.inode))
 
 
 def is_given_up(name: str, older: File, resolver: Resolver) -> bool:
@@ -141,13 +162,13 @@ def is_given_up(name: str, older: File, resolver: Resolver) -> bool:
     return not holds_data and (end is None or is_removed(end))
 
 
-def findings(file: File, resolver: Resolver, search: bool = True) -> Iterator[Finding]:
+def findings(file: File, resolver: Resolver, search: Search | None) -> Iterator[Finding]:
     """First by the file's mark, and then by a search for overlays."""
     if (newer := successor(file.entry)) == UNKNOWN:
         yield Finding(State.MAY_BE_REPLACED, UNKNOWN)
     elif newer:
         yield Finding(State.GIVEN_UP if is_given_up(newer, file, resolver) else State.REPLACED, newer)
-    for overlay in newer_overlays(file, resolver) if search else ():
+    for overlay in search.newer_overlays(file) if search else ():
         yield Finding(State.OVERLAID, str(overlay.path))
 
 
@@ -162,7 +183,7 @@ def chain(file: File | None, resolver: Resolver) -> Iterator[tuple[File, bool]]:
 
 
 def ruin_overlays(base: File, resolver: Resolver) -> None:
-    for entry, _ in overlays(base, resolver):
+    for entry, _ in Search(resolver).overlays(base):
         write_attribute(entry, XATTR_RUINED, {"base": base.entry.status.st_ino})
 
 
@@ -233,10 +254,11 @@ def check_backing(path: Path, resolver: Resolver) -> None:
 
 def check(definition: "Definition", resolver: Resolver, search: bool) -> None:
     """Refuses a definition that names a replaced disk. Backing files may be replaced ones: that is their purpose."""
+    shared = Search(resolver, (disk.top.file for disk in definition.disks if not disk.device)) if search else None
     for disk in definition.disks:
         if disk.backing:
             check_backing(disk.top.file.path, resolver)
-        if found := judge(findings(disk.top.file, resolver, search and not disk.device), Asker.LAUNCHER):
+        if found := judge(findings(disk.top.file, resolver, None if disk.device else shared), Asker.LAUNCHER):
             raise refusal(definition, disk, found.newer)
         if search and disk.backing:
             layers = list(itertools.islice(chain(disk.top.file, resolver), len(disk.layers)))
@@ -329,9 +351,9 @@ def is_leased(path: Path, csvadm: Path) -> bool:
 
 def check_unused(base: File, node: Node) -> None:
     """Before accept(), which would mark a file as outdated while it gets the newest writes."""
-    pending, seen = [base], {base.entry.inode}
+    pending, seen, search = [base], {base.entry.inode}, Search(node.resolver)
     while pending:
-        for entry, _ in overlays(pending.pop(), node.resolver):
+        for entry, _ in search.overlays(pending.pop()):
             if is_leased(entry.path, node.csvadm):
                 raise LaunchError(f"{str(base.path)!a} is a backing file of {str(entry.path)!a}, which is in use."
                                   f" Stop that VM first: csvadm vm list shows where it runs")
@@ -342,7 +364,7 @@ def check_unused(base: File, node: Node) -> None:
 
 def accept(file: File, resolver: Resolver) -> None:
     """Declares a disk current. Its overlays become the outdated ones, since their base will change."""
-    outdated, newest = list(newer_overlays(file, resolver)), successor(file.entry)
+    outdated, newest = list(Search(resolver).newer_overlays(file)), successor(file.entry)
     if newest and descend(newest, file.entry, resolver) == (None, True) and (top := on_volume(Path(newest))):
         outdated.append(top.entry)
     ruin_overlays(file, resolver)

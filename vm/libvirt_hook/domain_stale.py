@@ -41,13 +41,13 @@ def newest_of(names: list[str], uuid: str, resolver: Resolver) -> str | None:
     return None
 
 
-def findings(file: File, listed: list[str], uuid: str, resolver: Resolver) -> Iterator[Finding]:
+def findings(file: File, listed: list[str], uuid: str, search: stale.Search) -> Iterator[Finding]:
     """listed: where libvirt has the disk. A revert removes the successor, and the disk goes on in another branch."""
-    mark = stale.read_attribute(file.entry, XATTR_REPLACED)
+    mark, resolver = stale.read_attribute(file.entry, XATTR_REPLACED), search.resolver
     if left := mark["by"] if "revert" in mark else refused_below(file, uuid, resolver):
         yield Finding(State.REVERTING if "revert" in mark else State.ON_REFUSED,
                       newest_of([left, *listed], uuid, resolver) or left)
-    for found in stale.findings(file, resolver):
+    for found in stale.findings(file, resolver, search):
         if found.state is State.OVERLAID:
             found.newer = newest_of([found.newer], uuid, resolver) or found.newer
         yield found
@@ -60,10 +60,10 @@ def is_excused(found: Finding, file: File, node: Node) -> bool:
     return not judge([found], Asker.LIBVIRT_IN_USE) and stale.is_leased(file.path, node.csvadm)
 
 
-def later_writes(file: File, listed: list[str], uuid: str, node: Node) -> str | None:
+def later_writes(file: File, listed: list[str], uuid: str, node: Node, search: stale.Search) -> str | None:
     """The file that has them, or UNKNOWN. This also updates the file's attributes."""
     mark = stale.read_attribute(file.entry, XATTR_REPLACED)
-    found = judge(findings(file, listed, uuid, node.resolver), Asker.LIBVIRT)
+    found = judge(findings(file, listed, uuid, search), Asker.LIBVIRT)
     if not found and mark:
         stale.write_attribute(file.entry, XATTR_REPLACED, None)
     if not found or is_excused(found, file, node):
@@ -142,10 +142,11 @@ def check(xml: ElementTree.Element, snapshots: Snapshots, bases: list[str], node
     """
     uuid, refusals, layers = xml.findtext("uuid", ""), [], []
     disks = [(device, path, file) for device, path in domain.lasting_disks(xml).items() if (file := find(path))]
+    search = stale.Search(node.resolver, (file for _, path, file in disks if path not in bases))
     for device, path, file in disks:
         listed = snapshots.later_files(device, path)
         if path not in bases:
-            if (newer := later_writes(file, listed, uuid, node)) is not None:
+            if (newer := later_writes(file, listed, uuid, node, search)) is not None:
                 refusals.append(refusal(device, path, newer, snapshots))
         elif (newer := newest_of(listed, uuid, node.resolver)) and newer != path \
                 and not stale.is_leased(file.path, node.csvadm):
@@ -166,6 +167,7 @@ def check_plugged(xml: ElementTree.Element, path: str, file: File, snapshots: Sn
     """libvirt does not say whether a hot-plugged disk is transient, so clones alone do not refuse their template."""
     stale.check_backing(file.path, node.resolver)
     check_ruined(xml, path, file, node)
+    search = stale.Search(node.resolver)
     if stale.read_attribute(file.entry, XATTR_REPLACED) \
-            and (newer := later_writes(file, [], xml.findtext("uuid", ""), node)) is not None:
+            and (newer := later_writes(file, [], xml.findtext("uuid", ""), node, search)) is not None:
         raise refusal("", path, newer, snapshots)

@@ -371,6 +371,16 @@ def test_snapshot_that_no_watcher_saw(vm):
     vm.start()
 
 
+def test_one_search_serves_all_disks(vm, tmp_path):
+    """Each disk has newer files beside it. A search for each would read them all again."""
+    vm.sh("for i in $(seq 8); do truncate -s 1M $i.raw; done; qemu-img create -q -f qcow2 -F raw -b 8.raw top.qcow2;"
+          " qemu-io -c 'write 0 512' top.qcow2")
+    vm.define("base.qcow2", more="".join(f"[disk {number}]\npath = {number}.raw\n" for number in range(1, 9)))
+    refusal = vm.refusal(prefix=["strace", "-fo", tmp_path / "trace", "-s", "200", "-e", "execve"])
+    assert "[disk 8]" in refusal and "top.qcow2" in refusal
+    assert len(re.findall(r'"overlays", .*top\.qcow2"', (tmp_path / "trace").read_text())) == 1
+
+
 def test_replaced_disk_as_a_template(vm):
     vm.start()
     vm.snapshot("top.qcow2")
