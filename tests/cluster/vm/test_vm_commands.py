@@ -262,6 +262,13 @@ def test_create_overwrites_nothing_and_leaves_nothing(nodes, tmp_path):  # noqa:
             (INVALID, "nothing to boot", ["web3"]),
             (INVALID, "../web3", ["../web3", "--size", "1M"])):
         assert text in refused(n2, status, "vm", "create", "--accel", "tcg", *words)
+    # Ctrl-C reaches qemu-img too, and says nothing about the image.
+    n1.run(["qemu-img", "create", "-f", "qcow2", tmp_path / "good.qcow2", "1M"])
+    (tmp_path / "qemu-img").write_text('#!/bin/sh\n[ "$1" != check ] || kill -TERM $$\nexec /usr/bin/qemu-img "$@"\n')
+    (tmp_path / "qemu-img").chmod(0o755)
+    done = n2.run(["sh", "-c", 'PATH=$0:$PATH "$@"', tmp_path, BIN / "csvadm", "vm", "create", "web3", "--import",
+                   tmp_path / "good.qcow2", "--accel", "tcg"], check=False)
+    assert done.returncode and "qemu-img was interrupted" in done.stderr
     assert files(n1, VMS) == before and n1.run(["ls", VMS]).stdout.split() == ["web1", "web2"]
     n1.run(["cp", f"{VMS}/web1/web1.ini", f"{VMS}/web2/web2.ini"])
     assert "defines web1, not web2" in refused(n1, INVALID, "vm", "start", "web2")

@@ -105,7 +105,7 @@ enum csv_err csv_child_run(const char *const argv[], struct csv_child *child, st
 
 enum csv_err csv_child_json(const char *const argv[], int errors, json_t **printed, struct csv_why *why)
 {
-	int output = memfd_create("output", MFD_CLOEXEC);
+	int output = memfd_create("output", MFD_CLOEXEC), status = 0;
 	enum csv_err err;
 	pid_t pid;
 
@@ -113,9 +113,12 @@ enum csv_err csv_child_json(const char *const argv[], int errors, json_t **print
 	if (output < 0)
 		return csv_fail(why, CSV_IO, "", "cannot run %s: %s", basename(argv[0]), strerror(errno));
 	err = csv_child_start(argv, (const int[]){ CSV_CHILD_NULL, output, errors }, &pid, why);
-	if (!err && TEMP_FAILURE_RETRY(waitpid(pid, NULL, 0)) == pid && !lseek(output, 0, SEEK_SET))
+	if (!err && TEMP_FAILURE_RETRY(waitpid(pid, &status, 0)) == pid && !lseek(output, 0, SEEK_SET))
 		*printed = json_loadfd(output, 0, NULL);
 	close(output);
+	if (!*printed && WIFSIGNALED(status))
+		return csv_fail(why, CSV_IO, "", "%s was interrupted by SIG%s", basename(argv[0]),
+				sigabbrev_np(WTERMSIG(status)) ?: "RT");
 	return err;
 }
 

@@ -27,7 +27,10 @@ enum csv_err csv_child_check(const char *const argv[], const char *hint, struct 
 /* Starts a program with `fds` as its standard input, output and error. The caller waits for it. IO: it cannot start. */
 enum csv_err csv_child_start(const char *const argv[], const int fds[3], pid_t *pid, struct csv_why *why);
 
-/* Runs a program with `errors` as its standard error.  The caller drops *printed, which is NULL unless it is JSON. */
+/*
+ * Runs a program with `errors` as its standard error.  The caller drops *printed, which is NULL unless it is JSON.
+ * IO: it cannot start, or a signal has ended it before its answer.
+ */
 enum csv_err csv_child_json(const char *const argv[], int errors, json_t **printed, struct csv_why *why);
 
 #endif
