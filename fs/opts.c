@@ -112,6 +112,15 @@ static bool ignored(const char *name)
 	return listed(for_others, name) || listed(always_so, name) || !strncasecmp(name, "x-", 2);
 }
 
+static bool needs_value(const char *name)
+{
+	static const char *const names[] = { "lock",	     "path_timeout", "fence_wait",
+					     "write_copies", "write_cache",  "node",
+					     "log",	     "run_dir",	     NULL };
+
+	return listed(names, name);
+}
+
 /* Standard options that promise something that csvfs does not do. Even a sloppy mount refuses them. */
 static bool unsupported(const char *name)
 {
@@ -184,6 +193,8 @@ static enum csv_err one_option(struct csv_mount_opts *o, char *opt, struct csv_w
 	} else if (unsupported(opt)) {
 		return csv_fail(why, CSV_USAGE, "mount without it", "csvfs does not support the mount option %s", opt);
 	} else if (!ignored(opt) && (value || !generic_option(o, opt))) {
+		if (!o->sloppy && needs_value(opt))
+			return csv_fail(why, CSV_USAGE, "see mount.csvfs(8)", "the mount option %s needs a value", opt);
 		if (!o->sloppy)
 			return csv_fail(why, CSV_USAGE, "known are " OPTIONS, "unknown mount option %.80s%s", opt,
 					value ? "=" : "");

@@ -27,8 +27,8 @@ def test_copies_stay_within(unmounted, option, most_mib):
     unmounted.umount()
 
 
-@pytest.mark.parametrize("option", ["write_copies=15", "write_copies=1G", "write_cache=off"])
+@pytest.mark.parametrize("option", ["write_copies=15", "write_copies=1G", "write_cache=off", "write_copies", "lock"])
 def test_wrong_value_is_refused(volume, option):
     proc, line = volume.start(option)
     said = proc.communicate(timeout=60)[1]
-    assert proc.returncode and option.split("=")[0] in line + said
+    assert proc.returncode and option.split("=")[0] in line + said and "unknown mount option" not in line + said
