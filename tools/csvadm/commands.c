@@ -20,6 +20,7 @@ const struct csv_command csv_commands[] = {
 	{
 		.heading = "State and monitoring",
 		.name = "status",
+		.daily = true,
 		.summary = "Show the cluster, and the volumes of this node",
 		.details = "The node's version is that of the running csvlockd, and a volume's version is that of the "
 			   "csvfs that serves it. Version 0.2.0 and older ones do not report their version.",
@@ -29,6 +30,7 @@ const struct csv_command csv_commands[] = {
 	},
 	{
 		.name = "top",
+		.daily = true,
 		.summary = "Show IOPS, throughput and latency for each VM and disk",
 		.details = "The columns are reads, writes and flushes per second, MiB read and written per second, "
 			   "their mean latency in milliseconds, and pending requests. They cover this node only.\n"
@@ -67,6 +69,7 @@ const struct csv_command csv_commands[] = {
 	},
 	{
 		.name = "node drain",
+		.daily = true,
 		.operands = "[NODE]",
 		.summary = "Move all VMs off this node and block new ones",
 		.details = "Each VM goes to the node with the most available memory that can run it. The node stays "
@@ -77,6 +80,7 @@ const struct csv_command csv_commands[] = {
 	},
 	{
 		.name = "node undrain",
+		.daily = true,
 		.operands = "[NODE]",
 		.summary = "Allow VMs on this node again",
 		.details = "VMs that were moved away do not come back by themselves. NODE, if given, must be this node.",
@@ -198,6 +202,7 @@ const struct csv_command csv_commands[] = {
 	},
 	{
 		.name = "doctor",
+		.daily = true,
 		.operands = "[LUN...]",
 		.summary = "Check this node's setup and say how to fix it",
 		.details = "The command checks the node, the cluster, the volumes with their LUNs, and libvirt. It also "

@@ -42,6 +42,7 @@ struct csv_command {
 	const char *example;  /* command lines that begin with "csvadm ", with "\n" between them */
 	enum csv_err (*run)(struct csv_call *c);
 	bool only_reads;      /* it reads volumes and changes nothing, so a signal may end it at any time */
+	bool daily;           /* the short help on a terminal lists it */
 	int usage_exit;       /* the exit code for wrong usage, if it is not the usual one */
 	const char *heading;  /* set in the first command of each section of the help */
 	const struct csv_command *next; /* only in the nameless entry that ends a part of the table: the next part */

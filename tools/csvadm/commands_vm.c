@@ -16,6 +16,7 @@ const struct csv_command csv_vm_commands[] = {
 	{
 		.heading = "Virtual machines",
 		.name = "migrate",
+		.daily = true,
 		.operands = "VM",
 		.summary = "Move a running VM to another node",
 		.details = "Run it on the node where the VM runs. Exit code 2 means that a check failed and nothing was "
@@ -44,6 +45,7 @@ const struct csv_command csv_vm_commands[] = {
 	},
 	{
 		.name = "vm create",
+		.daily = true,
 		.operands = "NAME",
 		.summary = "Define a VM, and create or import its disks",
 		.details = "The definition is written to vms/NAME/NAME.ini on the volume. No file is ever overwritten, and "
@@ -98,6 +100,7 @@ const struct csv_command csv_vm_commands[] = {
 	},
 	{
 		.name = "vm start",
+		.daily = true,
 		.operands = "VM",
 		.summary = "Start a VM on this node",
 		.details = "VM is a name or the path of a definition. Exit code 3 means that the VM already runs on some "
@@ -107,6 +110,7 @@ const struct csv_command csv_vm_commands[] = {
 	},
 	{
 		.name = "vm stop",
+		.daily = true,
 		.operands = "[VM]",
 		.summary = "Shut a VM down and wait until it has ended",
 		.details = "Run it on the node where the VM runs. Exit code 0 means that the VM is stopped, also if it was "
@@ -143,6 +147,7 @@ const struct csv_command csv_vm_commands[] = {
 	},
 	{
 		.name = "vm list",
+		.daily = true,
 		.summary = "List the VMs of the whole cluster",
 		.details = "The list has the running VMs of all nodes, including libvirt's domains, and the stopped VMs that "
 			   "are defined on this node's volumes.",
@@ -161,6 +166,7 @@ const struct csv_command csv_vm_commands[] = {
 	},
 	{
 		.name = "vm console",
+		.daily = true,
 		.operands = "VM",
 		.summary = "Connect to the serial console of a VM",
 		.details = "Run it on the node where the VM runs. Press Ctrl-] to leave.",
@@ -169,6 +175,7 @@ const struct csv_command csv_vm_commands[] = {
 	},
 	{
 		.name = "vm checkpoint",
+		.daily = true,
 		.operands = "create|list|delete|revert VM [NAME]",
 		.summary = "Create, list, delete or revert to checkpoints",
 		.details = "A checkpoint keeps a VM's disks, NVRAM and TPM state as they were at one instant. It holds no "
@@ -210,6 +217,7 @@ const struct csv_command csv_vm_commands[] = {
 	},
 	{
 		.name = "vm backup",
+		.daily = true,
 		.operands = "[VM] [DIR]",
 		.summary = "Back up a VM, and later only what has changed",
 		.details = "DIR holds the backups of one VM, each in a numbered folder. The disks are qcow2 images whose "
@@ -241,6 +249,7 @@ const struct csv_command csv_vm_commands[] = {
 	},
 	{
 		.name = "vm restore",
+		.daily = true,
 		.operands = "DIR",
 		.summary = "Make a VM from a backup",
 		.details = "DIR is the folder that vm backup was given, for the newest backup, or one of its numbered folders. "

@@ -143,6 +143,7 @@ const struct csv_command csv_volume_commands[] = {
 	},
 	{
 		.name = "volume usage",
+		.daily = true,
 		.operands = "VOLUME",
 		.summary = "Show what each VM and checkpoint holds and shares",
 		.details = "The column alone is the space that deleting would free. A VM's figures include its checkpoints. "

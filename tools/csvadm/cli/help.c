@@ -22,13 +22,6 @@ static const struct {
 	  "Bytes, or a size such as 512M, 10GiB or 1.5T. All units are binary, so 2G, 2GB and 2GiB are equal." },
 };
 
-/* The commands of the short overview, in the order in which it shows them. */
-static const char *const daily[] = {
-	"status",    "doctor",	   "top",	 "vm list",	 "vm create",
-	"vm start",  "vm stop",	   "vm console", "migrate",	 "vm checkpoint",
-	"vm backup", "vm restore", "node drain", "node undrain", "volume usage",
-};
-
 /* Prints words from `column` on, and continues long lines at `indent`. */
 static void print_wrapped(const char *text, int column, int indent)
 {
@@ -137,10 +130,9 @@ static void print_commands(const char *noun, const char *heading)
 static void print_daily_commands(void)
 {
 	puts("\nDaily commands:");
-	for (size_t i = 0; i < sizeof(daily) / sizeof(daily[0]); i++)
-		csv_command_each(cmd)
-			if (!strcmp(cmd->name, daily[i]))
-				print_item(cmd->name, cmd->summary, SUMMARY_COLUMN);
+	csv_command_each(cmd)
+		if (cmd->daily)
+			print_item(cmd->name, cmd->summary, SUMMARY_COLUMN);
 }
 
 void csv_help_list(const char *noun, bool all)
