@@ -167,10 +167,12 @@ sub require_online {
 }
 
 # Proxmox calls this before it activates the storage, and so before each call that lists, creates or starts something.
-# A migration calls it too, and must go on: HA moves a VM away from a node that has lost the volume.
+# A migration's source calls it too, and must go on: HA moves a VM away from a node that has lost the volume. The task
+# shows the destination's error, but not its warnings.
 sub check_connection {
     my ($class, $storeid, $scfg) = @_;
     return 1 if eval { require_online($scfg) };
+    die $@ if $ENV{PVE_MIGRATED_FROM};
     warn "storage '$storeid': $@";
     return 0;
 }

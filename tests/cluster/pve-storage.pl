@@ -73,6 +73,8 @@ sub status {
 my %calls = (status => \&status, size => sub { $plugin->volume_size_info($scfg, 'san1', 'disk.raw') });
 $calls{activate} = sub { $plugin->activate_volume('san1', $scfg, $_) for @_; return };
 $calls{arrive} = sub { local $ENV{PVE_MIGRATED_FROM} = 'source'; $calls{activate}->(@_) };
+$calls{connect} = sub { $plugin->check_connection('san1', $scfg) };
+$calls{connect_incoming} = sub { local $ENV{PVE_MIGRATED_FROM} = 'source'; $calls{connect}->() };
 $calls{deactivate} = sub { $plugin->deactivate_volume('san1', $scfg, $_) for @_; return };
 $| = 1;
 while (<STDIN>) {

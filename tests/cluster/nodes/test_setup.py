@@ -42,6 +42,29 @@ system {
     allow_knet_handle_fallback: yes
 }
 """
+STORAGES = """\
+csvfs: fine
+\tpath /csv/vol1/pve
+
+csvfs: astray
+\tpath /csv/vol10
+\tnodes n2,n1
+
+csvfs: elsewhere
+\tpath /csv/vol2
+\tnodes n10
+
+csvfs: off
+\tdisable
+\tpath /csv/vol2
+
+dir: local
+\tpath /var/lib/vz
+
+csvfs: last
+\tdisable 0
+\tpath /csv/vol2
+"""
 WRITER = """
 import os, select, sys
 count = 0
@@ -190,7 +213,13 @@ def test_doctor_advises_the_tool_that_made_the_cluster(machines):
         for length, warned in ((33, {"cluster-id"}), (32, set())):
             shared.write_text(conf.replace("version: 2", f"version: 2\ncsvfs_id: {'a' * length}"))
             assert {"cluster-id", "lost-vms", "isolation"} & doctor(n1)[1].keys() == warned
+        shared.with_name("storage.cfg").write_text(STORAGES)
+        n1.path("/etc/fstab").write_text(FSTAB + "/run/no-lun /csv/vol1 csvfs noauto 0 0\n")
+        findings = json.loads(n1.run([BIN / "csvadm", "doctor", "--json"], check=False).stdout)["findings"]
+        assert [each["message"].split()[2] for each in findings if each["check"] == "storage"] == ["astray", "last"]
+        assert [each["fix"] for each in findings if each["check"] == "plugin"] == ["install csvfs-pve"]
     finally:
+        n1.path("/etc/fstab").write_text(FSTAB)
         n1.run(["rm", "-r", "/etc/pve"])
 
 

@@ -233,6 +233,7 @@ def test_what_is_refused(pve):
     for prefix, complaint in ((pve.vm.prefix, ""), ([], "busy")):  # Any program in the scope may use a declared disk.
         said = n1.run([*prefix, "sh", "-c", "true <>$0", pve.storage.disk], check=False).stderr
         assert complaint in said and bool(said) == bool(complaint)
+    assert "with Proxmox" in n1.run([BIN / "csvadm", "cluster", "leave"], check=False).stderr
     assert "i" in n2.run(["lsattr", pve.storage.template]).stdout.split()[0]
     pve.log.wait_records(10, 30)
 

@@ -78,6 +78,8 @@ def test_status_of_a_volume_that_works(cluster, pve, place):
 def test_a_path_outside_any_volume_is_left_alone(cluster, tmp_path):
     with daemon(cluster.node("n1"), tmp_path) as pve:
         assert "is not on a mounted csvfs volume" in pve.call("status task")["error"]
+        assert pve.call("connect task") == {"result": [0]}
+        assert "is not on a mounted csvfs volume" in pve.call("connect_incoming task")["error"]
     assert not (tmp_path / "images").exists()
 
 

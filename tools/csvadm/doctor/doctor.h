@@ -45,5 +45,7 @@ void csv_doctor_libvirt(struct csv_doctor *d);
 /* Whether pvecm is what sets up this node's cluster. */
 bool csv_doctor_is_proxmox(const struct csv_doctor *d);
 void csv_doctor_proxmox(struct csv_doctor *d);
+/* After csv_doctor_volumes(). */
+void csv_doctor_proxmox_storages(struct csv_doctor *d);
 
 #endif

@@ -14,9 +14,14 @@
 #include <unistd.h>
 
 #include "csv/timeouts.h"
+#include "lib/base/files.h"
 #include "lib/host/config.h"
+#include "lib/text/path.h"
 #include "tools/csvadm/doctor/doctor.h"
 #include "tools/csvadm/setup/etc.h"
+
+#define STORAGES "/etc/pve/storage.cfg"
+#define PLUGIN "/usr/share/perl5/PVE/Storage/Custom/CsvfsPlugin.pm"
 
 enum { ROUND_MS = 10000, WATCHDOG_MS = 60000, RESET_MS = 10000, LOCK_MS = 120000 };
 
@@ -69,4 +74,60 @@ void csv_doctor_proxmox(struct csv_doctor *d)
 		return;
 	check_id(d);
 	check_settings(d);
+}
+
+/* A section of STORAGES (pve-common: SectionConfig.pm). */
+struct storage {
+	char name[128]; /* empty: it has another type */
+	char path[PATH_MAX];
+	bool unused; /* on this node */
+};
+
+static void read_setting(struct storage *s, const char *line)
+{
+	char key[16], value[PATH_MAX] = "", node[HOST_NAME_MAX + 1] = "";
+
+	if (sscanf(line, "%15s %4095[^\n]", key, value) < 1)
+		return;
+	gethostname(node, sizeof(node));
+	node[strcspn(node, ".")] = 0;
+	if (!strcmp(key, "path"))
+		memcpy(s->path, value, sizeof(value));
+	s->unused |= !strcmp(key, "disable") && *value != '0';
+	s->unused |= !strcmp(key, "nodes") && !csv_has_word(value, node);
+}
+
+static void check_storage(struct csv_doctor *d, const struct storage *s)
+{
+	if (!*s->name || s->unused)
+		return;
+	for (void *i = json_object_iter(d->dirs); i; i = json_object_iter_next(d->dirs, i))
+		if (csv_path_is_below(s->path, json_object_iter_key(i)))
+			return;
+	csv_finding(d, CSV_WARNING, "storage",
+		    "mount its volume there with csvadm volume add, or leave this node out with pvesm set --nodes",
+		    "Proxmox's storage %s has the path %s, where this node has no volume", s->name, s->path);
+}
+
+void csv_doctor_proxmox_storages(struct csv_doctor *d)
+{
+	struct storage s = { 0 };
+	bool any = false;
+
+	if (!csv_doctor_is_proxmox(d))
+		return;
+	csv_line_each(l, STORAGES) {
+		if (strchr(" \t\n#", *l.text)) {
+			read_setting(&s, l.text);
+			continue;
+		}
+		check_storage(d, &s);
+		s = (struct storage){ 0 };
+		any |= sscanf(l.text, "csvfs: %127s", s.name) == 1;
+	}
+	check_storage(d, &s);
+	if (any && access(PLUGIN, F_OK))
+		csv_finding(d, CSV_WARNING, "plugin", "install csvfs-pve",
+			    "Proxmox lacks the csvfs plugin here, so a change of any storage on this node would remove "
+			    "the csvfs storages from " STORAGES);
 }

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/vm/scope.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/node/vms.h"
 #include "tools/csvadm/setup/etc.h"
@@ -17,15 +18,19 @@ static enum csv_err refuse_vms(struct csv_call *c)
 	enum csv_err err = CSV_OK;
 	struct csv_client *cl;
 	json_t *vms = NULL;
+	const char *vm;
 
 	if (!csv_lockd(c, &cl, &w)) {
 		csv_vms_find(c, cl, w.node, &vms);
 		csv_client_close(cl);
 	}
 	csv_why_init(&c->why);
-	if (json_object_size(vms))
-		err = csv_fail(&c->why, CSV_BUSY, "run csvadm node drain, or stop the VMs",
-			       "the VM %.100s runs on this node", json_object_iter_key(json_object_iter(vms)));
+	vm = json_object_iter_key(json_object_iter(vms));
+	if (vm)
+		err = csv_fail(&c->why, CSV_BUSY,
+			       csv_scope_is_vm(vm) ? "migrate or stop the VMs with Proxmox"
+						   : "run csvadm node drain, or stop the VMs",
+			       "the VM %.100s runs on this node", vm);
 	json_decref(vms);
 	return err;
 }
