@@ -8,6 +8,7 @@ import pytest
 
 from clonefiles import SLACK, UNIT, adm, changed, comes_back, fill, free, put, shares
 from conftest import fsync
+from harness.instance import BIN
 from harness.wait import wait_until
 from test_checkpoints import KINDS, SIZE, Guest, count_of, is_one_instant
 from vhds import BUSY, KIB, MIB, MISSING, USAGE, generator, qemu, run, same, vhd, view
@@ -182,7 +183,7 @@ def test_diff_of_what_the_guest_sees(mnt, kind):
     assert sum(length for _, length in found) <= 2 * 9 * UNIT
 
 
-def test_usage(mnt):
+def test_usage(mnt, tmp_path):
     (mnt / "one").mkdir()
     (mnt / "two").mkdir()
     random_file(mnt / "one/a", 8 * MIB)
@@ -195,6 +196,13 @@ def test_usage(mnt):
                 for row in adm("volume", "usage", mnt)["folders"]}
 
     wait_until("the retired extents to be released", lambda: rows() == {"one": (1, 7), "two": (1, 7)})
+    os.link(mnt / "one/a", mnt / "two/link")
+    (mnt / "two/folder").symlink_to("../one")
+    assert rows() == {"one": (1, 7), "two": (1, 7)}
+    # Each visit takes a lock from the node that writes the file.
+    subprocess.run(["strace", "-fo", tmp_path / "trace", "-e", "%%stat", BIN / "csvadm", "volume", "usage", mnt],
+                   check=True, capture_output=True)
+    assert (tmp_path / "trace").read_text().count('/one/b"') == 1
 
 
 @pytest.mark.parametrize("volume", [{"options": ["--no-clones"]}], indirect=True)

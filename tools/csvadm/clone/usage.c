@@ -4,34 +4,25 @@
  * deleting the group would free that much.
  */
 #include <errno.h>
-#include <fcntl.h>
-#include <fts.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/statvfs.h>
-#include <sys/xattr.h>
-#include <unistd.h>
 
+#include "csv/disk.h"
 #include "lib/base/try.h"
 #include "lib/text/json.h"
 #include "lib/text/path.h"
 #include "lib/vm/image.h"
+#include "tools/csvadm/clone/survey.h"
 #include "tools/csvadm/vm/inventory.h"
-#include "tools/csvadm/volume/clones.h"
 #include "tools/csvadm/volume/volumes.h"
 #include "vm/resolve.h"
-
-/* A shared extent begins at this block, or with refs 0 ends before it. */
-struct edge {
-	uint64_t block;
-	uint32_t refs;
-};
 
 struct group {
 	json_t *row;
 	uint64_t plain; /* blocks with one reference */
-	struct edge *edges;
+	struct csv_edge *edges;
 	size_t count, room;
 };
 
@@ -83,12 +74,11 @@ static const char *owner_by_path(const struct usage *u, const char *file)
 }
 
 /* The child of a chain's checkpoint records it as TIME/NAME/FILE. */
-static void note_chain(struct usage *u, const char *child)
+static void note_chain(struct usage *u, const char *child, const char *record)
 {
-	char record[400] = "", name[64], file[256], parent[PATH_MAX];
+	char name[64], file[256], parent[PATH_MAX];
 
-	if (lgetxattr(child, CSV_XATTR_CHECKPOINT, record, sizeof(record) - 1) < 0 ||
-	    sscanf(record, "%*[0-9]/%63[^/]/%255[^/]", name, file) != 2)
+	if (!record || sscanf(record, "%*[0-9]/%63[^/]/%255[^/]", name, file) != 2)
 		return;
 	snprintf(parent, sizeof(parent), "%.*s/%s", (int)(strrchr(child, '/') - child), child, file);
 	json_object_set_new_nocheck(u->chained, parent, json_string_nocheck(name));
@@ -96,29 +86,24 @@ static void note_chain(struct usage *u, const char *child)
 
 /* ---- groups ---- */
 
-static enum csv_err add_extents(struct group *g, const struct csv_extents *map)
+static enum csv_err add_blocks(struct group *g, const struct csv_blocks *blocks)
 {
-	for (const struct csv_ioctl_extent *e = map->at; e < map->at + map->count; e++) {
-		if (e->refs < 2) {
-			g->plain += e->len;
-			continue;
-		}
-		if (g->count == g->room) {
-			void *larger = reallocarray(g->edges, g->room = 2 * g->room + 16, sizeof(*g->edges));
+	if (g->count + blocks->count > g->room) {
+		void *larger = reallocarray(g->edges, g->room = 2 * (g->count + blocks->count), sizeof(*g->edges));
 
-			if (!larger)
-				return CSV_NOMEM;
-			g->edges = larger;
-		}
-		g->edges[g->count++] = (struct edge){ e->phys, e->refs };
-		g->edges[g->count++] = (struct edge){ e->phys + e->len, 0 };
+		if (!larger)
+			return CSV_NOMEM;
+		g->edges = larger;
 	}
+	for (size_t i = 0; i < blocks->count; i++)
+		g->edges[g->count++] = blocks->edges[i];
+	g->plain += blocks->plain;
 	return CSV_OK;
 }
 
 /* `vm` is set only for a checkpoint. */
 static enum csv_err add_to_group(struct usage *u, json_t *rows, const char *vm, const char *name,
-				 const struct csv_extents *map)
+				 const struct csv_blocks *blocks)
 {
 	char key[PATH_MAX + 100];
 
@@ -137,84 +122,61 @@ static enum csv_err add_to_group(struct usage *u, json_t *rows, const char *vm, 
 		json_object_set_new_nocheck(u->numbers, key, json_integer((json_int_t)u->count));
 		u->groups[u->count++] = (struct group){ .row = row };
 	}
-	return add_extents(&u->groups[json_integer_value(json_object_get(u->numbers, key))], map);
+	return add_blocks(&u->groups[json_integer_value(json_object_get(u->numbers, key))], blocks);
 }
 
-static enum csv_err assign(struct usage *u, int fd, const char *path, const struct csv_extents *map)
+static enum csv_err assign(struct usage *u, const struct csv_surveyed *file)
 {
+	const char *path = file->path;
 	const char *vm = owner_by_path(u, path), *checkpoint = json_string_value(json_object_get(u->chained, path));
-	char mark[400] = "", name[64], marked_vm[256], folder[PATH_MAX];
-	struct csv_ioctl_image image;
+	char name[64], marked_vm[256], folder[PATH_MAX];
 
-	if (fgetxattr(fd, CSV_XATTR_SNAPSHOT, mark, sizeof(mark) - 1) > 0 &&
-	    sscanf(mark, "%*[0-9]/%63[^/]/%255[^/]", name, marked_vm) == 2) {
+	if (file->snapshot && sscanf(file->snapshot, "%*[0-9]/%63[^/]/%255[^/]", name, marked_vm) == 2) {
 		checkpoint = name;
 		vm = vm ?: marked_vm;
 	}
 	/* A holder that is no VM is called PID:START. */
-	if (!vm && !csv_image_look(fd, &image, NULL) && image.lease_alive && *image.lease_vm &&
-	    !strchr(image.lease_vm, ':'))
-		vm = image.lease_vm;
+	if (!vm && file->holder && !strchr(file->holder, ':'))
+		vm = file->holder;
 	if (vm && checkpoint)
-		TRY(add_to_group(u, u->checkpoints, vm, checkpoint, map));
+		TRY(add_to_group(u, u->checkpoints, vm, checkpoint, &file->blocks));
 	snprintf(folder, sizeof(folder), "%.*s", (int)(strrchr(path, '/') - path), path);
-	return add_to_group(u, vm ? u->vms : u->folders, NULL, vm ?: folder, map);
+	return add_to_group(u, vm ? u->vms : u->folders, NULL, vm ?: folder, &file->blocks);
 }
 
-static enum csv_err add_file(struct usage *u, const FTSENT *file)
+static enum csv_err add_file(struct usage *u, const struct csv_surveyed *file)
 {
-	struct csv_extents map;
-	enum csv_err err;
 	char key[24];
-	int fd;
 
-	snprintf(key, sizeof(key), "%llu", (unsigned long long)file->fts_statp->st_ino);
-	if (!file->fts_statp->st_blocks || json_object_get(u->numbers, key))
-		return CSV_OK;
-	if (file->fts_statp->st_nlink > 1)
+	if (file->error && file->error != ENOENT)
+		csv_warning(u->c, "%s is left out: %s", file->path, strerror(file->error));
+	if (file->err == CSV_NOTSUP)
+		csv_fail(&u->c->why, file->err, "run csvadm node reload",
+			 "the running csvfs is too old to list extents");
+	snprintf(key, sizeof(key), "%llu", (unsigned long long)file->linked);
+	if (file->err || !file->has_blocks || json_object_get(u->numbers, key))
+		return file->err;
+	if (file->linked)
 		json_object_set_new(u->numbers, key, json_true());
-	fd = open(file->fts_path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-	if (fd < 0) {
-		if (errno != ENOENT)
-			csv_warning(u->c, "%s is left out: %m", file->fts_path);
-		return CSV_OK;
-	}
-	err = csv_extents_read(fd, CSV_EXTENTS_COUNTED, &map);
-	if (err == CSV_NOTSUP)
-		csv_fail(&u->c->why, err, "run csvadm node reload", "the running csvfs is too old to list extents");
-	if (!err)
-		err = assign(u, fd, file->fts_path, &map);
-	free(map.at);
-	close(fd);
-	return err;
+	return assign(u, file);
 }
 
-static int by_name(const FTSENT **a, const FTSENT **b)
+static enum csv_err add_files(struct usage *u)
 {
-	return strcmp((*a)->fts_name, (*b)->fts_name);
-}
+	struct csv_survey s;
+	enum csv_err err = csv_survey_take(u->root, &s);
 
-static enum csv_err walk(struct usage *u, char *root, bool counts)
-{
-	FTS *tree = fts_open((char *const[]){ root, NULL }, FTS_PHYSICAL | FTS_XDEV | FTS_NOCHDIR, by_name);
-	enum csv_err err = tree ? CSV_OK : CSV_NOMEM;
-
-	for (const FTSENT *e; !err && (e = fts_read(tree));) {
-		if (e->fts_info == FTS_F && counts)
-			err = add_file(u, e);
-		else if (e->fts_info == FTS_F && csv_vhd_format_of_name(e->fts_name) != CSV_VHD_RAW)
-			note_chain(u, e->fts_path);
-		else if (e->fts_info == FTS_DNR && counts)
-			csv_warning(u->c, "%s is left out: %s", e->fts_path, strerror(e->fts_errno));
-	}
-	if (tree)
-		fts_close(tree);
+	for (size_t i = 0; !err && i < s.count; i++)
+		note_chain(u, s.files[i].path, s.files[i].chain);
+	for (size_t i = 0; !err && i < s.count; i++)
+		err = add_file(u, &s.files[i]);
+	csv_survey_free(&s);
 	return err;
 }
 
 static int by_block(const void *a, const void *b)
 {
-	const struct edge *x = a, *y = b;
+	const struct csv_edge *x = a, *y = b;
 
 	return (x->block > y->block) - (x->block < y->block);
 }
@@ -253,8 +215,7 @@ static enum csv_err measure(struct usage *u, struct csv_mounted *volume)
 			note_definition(u, csv_json_text(row, "definition"), json_object_get(row, "name"));
 	}
 	csv_inventory_free(&inv);
-	TRY(walk(u, volume->dir, false));
-	TRY(walk(u, volume->dir, true));
+	TRY(add_files(u));
 	for (i = 0; i < u->count; i++)
 		sum_up(&u->groups[i]);
 	u->c->result = json_object();
