@@ -22,6 +22,7 @@ use base qw(PVE::Storage::DirPlugin);
 
 use constant NEWEST_API => 17;
 use constant FILESYSTEM => 'fuse.csvfs';
+use constant RECORDS => '/etc/pve/priv/storage';
 
 # The VMs whose handoff this process has asked for, until it deactivates their disks.
 my %fetched;
@@ -139,6 +140,7 @@ sub listed_volumes {
 sub why_offline {
     my ($scfg) = @_;
     my $path = $scfg->{path};
+    delete $reported{$path};
     my $mount = mount_point($scfg) // return "$path is not on a mounted csvfs volume";
     my $deadline = now() + STATE_SECONDS;
     my ($volume) = grep { $_->{mount} eq $mount } probe('list', STATE_SECONDS, \&listed_volumes);
@@ -166,12 +168,51 @@ sub require_online {
     return 1;
 }
 
+# The file that has the UUID of the storage's volume. It is no option, because an older plugin would drop that.
+sub record_of {
+    my ($storeid) = @_;
+    return RECORDS . "/$storeid.volume";
+}
+
+sub on_add_hook {
+    my ($class, $storeid, $scfg, @rest) = @_;
+    my $path = record_of($storeid);
+    unlink($path);
+    why_offline($scfg);
+    if (my $volume = $reported{ $scfg->{path} }) {
+        make_path(RECORDS);
+        my $record;
+        open($record, '>', $path) && print($record "$volume->{uuid}\n") && close($record)
+            or die "cannot write $path: $!\n";
+    } else {
+        warn "csvfs: no shared volume is mounted at $scfg->{path} here, so the storage will accept any volume\n";
+    }
+    return $class->SUPER::on_add_hook($storeid, $scfg, @rest);
+}
+
+sub on_delete_hook {
+    my ($class, $storeid, @rest) = @_;
+    unlink(record_of($storeid));
+    return $class->SUPER::on_delete_hook($storeid, @rest);
+}
+
+# A storage that release 0.3.0 has added has no record.
+sub require_own_volume {
+    my ($storeid, $scfg) = @_;
+    my ($volume, $path) = ($reported{ $scfg->{path} }, record_of($storeid));
+    $volume && open(my $record, '<', $path) or return 1;
+    my ($uuid) = (readline($record) // '') =~ /(\S+)/;
+    return 1 if !$uuid || $uuid eq $volume->{uuid};
+    die "$volume->{name} on $volume->{mount} is not the volume that the storage was added on ($uuid);"
+        . " mount that one, or remove $path to accept any\n";
+}
+
 # Proxmox calls this before it activates the storage, and so before each call that lists, creates or starts something.
 # A migration's source calls it too, and must go on: HA moves a VM away from a node that has lost the volume. The task
 # shows the destination's error, but not its warnings.
 sub check_connection {
     my ($class, $storeid, $scfg) = @_;
-    return 1 if eval { require_online($scfg) };
+    return 1 if eval { require_online($scfg) && require_own_volume($storeid, $scfg) };
     die $@ if $ENV{PVE_MIGRATED_FROM};
     warn "storage '$storeid': $@";
     return 0;

@@ -44,6 +44,8 @@ package PVE::QemuConfig {
 }
 
 package PVE::Storage::DirPlugin {
+    sub on_add_hook { return }
+    sub on_delete_hook { return }
     sub activate_volume { return }
     sub deactivate_volume { return }
     sub filesystem_path { return "$_[1]{path}/images/$_[2]" }
@@ -75,6 +77,8 @@ $calls{activate} = sub { $plugin->activate_volume('san1', $scfg, $_) for @_; ret
 $calls{arrive} = sub { local $ENV{PVE_MIGRATED_FROM} = 'source'; $calls{activate}->(@_) };
 $calls{connect} = sub { $plugin->check_connection('san1', $scfg) };
 $calls{connect_incoming} = sub { local $ENV{PVE_MIGRATED_FROM} = 'source'; $calls{connect}->() };
+$calls{add} = sub { $plugin->on_add_hook('san1', $scfg); return };
+$calls{remove} = sub { $plugin->on_delete_hook('san1', $scfg); return };
 $calls{deactivate} = sub { $plugin->deactivate_volume('san1', $scfg, $_) for @_; return };
 $| = 1;
 while (<STDIN>) {

@@ -144,7 +144,14 @@ def test_doctor_reports_a_detached_mount(cluster, place):
     with Agent(node) as user:
         user.open("file", f"{place}/file", "O_RDWR|O_CREAT")
         node.run(["umount", "--lazy", MOUNT_POINT])
-        found = findings(node)["state"]
+        fstab = node.path("/etc/fstab")
+        before = fstab.read_text() if fstab.exists() else ""
+        fstab.write_text(f"{cluster.lun} {MOUNT_POINT} csvfs _netdev,nofail 0 0\n")
+        try:
+            found, unmounted = map(findings(node).get, ("state", "mount"))
+        finally:
+            fstab.write_text(before)
     cluster.wait_until("csvfs to end", lambda: volume(node) == {}, 20)
     csvfs.mount(node, cluster.lun)
     assert found["status"] == "error" and "has been detached" in found["message"]
+    assert unmounted["fix"] == found["fix"]

@@ -83,6 +83,20 @@ def test_a_path_outside_any_volume_is_left_alone(cluster, tmp_path):
     assert not (tmp_path / "images").exists()
 
 
+def test_another_volume_at_the_path_is_left_alone(cluster, pve):
+    n1 = cluster.node("n1")
+    record = n1.path("/etc/pve/priv/storage/san1.volume")
+    try:
+        assert pve.call("add") == {"result": []} and record.read_text() == volume(n1)["uuid"] + "\n"
+        wait_active(cluster, pve)
+        record.write_text("00000000-0000-4000-8000-000000000001\n")
+        wait_offline(cluster, pve, "is not the volume that the storage was added on")
+        assert pve.call("remove") == {"result": []} and not record.exists()
+        wait_active(cluster, pve)
+    finally:
+        n1.run(["rm", "-rf", "/etc/pve"])
+
+
 def test_a_local_volume_needs_no_csvlockd(cluster, tmp_path):
     node, lun, mount = cluster.node("n1"), tmp_path / "lun", tmp_path / "mount"
     node.run(["sh", "-ec", f"truncate -s 2G {lun}; mkdir {mount}"])

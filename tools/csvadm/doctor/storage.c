@@ -12,6 +12,7 @@
 #include "tools/csvadm/setup/lun.h"
 #include "tools/csvadm/volume/mounts.h"
 
+#define DETACHED_FIX "migrate or stop the VMs that use it, stop other such programs, and mount it again"
 #define LOW_SPACE_PERCENT 5
 
 static void check_content(struct csv_doctor *d, struct csv_bdev *dev, const char *lun, bool volume)
@@ -90,7 +91,9 @@ static void check_entry(struct csv_doctor *d, const struct csv_fstab_entry *entr
 	    !strncmp(entry->source, "/dev/dm-", strlen("/dev/dm-")))
 		csv_finding(d, CSV_WARNING, "fstab", fix, "%s may be another disk after a reboot", entry->source);
 	if (!csv_mount_lun(d->call->run_dir, dir, name, sizeof(name)))
-		csv_finding(d, CSV_ERROR, "mount", fix, "%s is in " CSV_FSTAB ", but is not mounted", dir);
+		csv_finding(d, CSV_ERROR, "mount",
+			    csv_json_find(json_object_get(d->status, "volumes"), "mount", dir) ? DETACHED_FIX : fix,
+			    "%s is in " CSV_FSTAB ", but is not mounted", dir);
 }
 
 static void check_fstab(struct csv_doctor *d)
@@ -150,7 +153,7 @@ static void check_mounted(struct csv_doctor *d, const json_t *volume)
 	}
 	csv_mount_device(dir, device);
 	if (!strcmp(state, "online") && !csv_mount_seen_by(0, device))
-		csv_finding(d, CSV_ERROR, "state", "stop the VMs and programs that use it, and mount it again",
+		csv_finding(d, CSV_ERROR, "state", DETACHED_FIX,
 			    "volume %s is still in use, but has been detached from %s", name, dir);
 	else if (!strcmp(state, "online"))
 		csv_finding(d, CSV_FINE, "state", NULL, "volume %s is online on %s", name, dir);
