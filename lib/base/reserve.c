@@ -15,7 +15,7 @@
 /* With less than this, the volume is about to be full anyway, and fallocate gives the exact answer at once. */
 #define WORTH_KEEPING (UINT64_C(1) << 30)
 
-static bool may_fit(int fd, uint64_t len)
+bool csv_may_fit(int fd, uint64_t len)
 {
 	uint64_t deadline = csv_mono_ms() + DF_LAG_MS, owned;
 	struct stat st;
@@ -40,7 +40,7 @@ static bool may_fit(int fd, uint64_t len)
 
 int csv_reserve(int fd, int mode, uint64_t off, uint64_t len)
 {
-	if (may_fit(fd, len))
+	if (csv_may_fit(fd, len))
 		return fallocate(fd, mode, (off_t)off, (off_t)len);
 	errno = ENOSPC;
 	return -1;

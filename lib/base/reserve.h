@@ -10,5 +10,7 @@
  * range clearly does not fit on a volume.  It may wait for as long as df lags behind other nodes, or until a signal.
  */
 int csv_reserve(int fd, int mode, uint64_t off, uint64_t len);
+/* That check alone, before another program reserves `len` bytes in the file. */
+bool csv_may_fit(int fd, uint64_t len);
 
 #endif

@@ -176,8 +176,11 @@ def test_a_disk_that_does_not_fit_never_fills_the_volume(mnt, tmp_path):
     vhd("create", mnt / "small.vhd", "--size", "1M", "--type", "fixed")
     with open(mnt / "thin.raw", "wb") as thin:
         thin.truncate(20 << 30)
+    subprocess.run(["qemu-img", "create", "-q", "-f", "qcow2", "-o", "preallocation=falloc", mnt / "a.qcow2", "64M"],
+                   check=True)
     for words in (["vhd", "create", mnt / "big.vhd", "--size", "20G", "--type", "fixed"],
                   ["vhd", "resize", mnt / "small.vhd", "--size", "20G"], ["vhd", "share", mnt / "thin.raw"],
+                  ["vhd", "resize", mnt / "a.qcow2", "--size", "20G"],
                   ["vm", "create", "big", "--size", "20G", "--volume", mnt, "--accel", "tcg"]):
         done = subprocess.run(["strace", "-fo", tmp_path / "trace", "-e", "fallocate", BIN / "csvadm", *words],
                               capture_output=True, text=True, timeout=60, check=False)

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/reserve.h"
 #include "lib/base/try.h"
 #include "lib/vm/qcow2_header.h"
 #include "tools/csvadm/node/child.h"
@@ -104,7 +105,12 @@ enum csv_err csv_qcow2_grow(struct csv_call *c, const struct csv_chain *file, co
 			    uint64_t size)
 {
 	bool reserved = csv_space_of(csv_vhd_file_fd(file->top.file)) != CSV_SPACE_THIN;
+	uint64_t old;
 
+	if (!vm && reserved && !csv_qcow2_size(file, &old, NULL) && size > old &&
+	    !csv_may_fit(csv_vhd_file_fd(file->top.file), size - old))
+		return csv_fail(&c->why, CSV_NOSPC, "free some space, or choose a smaller size",
+				"the volume has no room to reserve the new size");
 	if (!vm)
 		return grow_stopped(file, size, reserved, &c->why);
 	TRY(csv_vm_resize(c, vm, file, CSV_QCOW2, size));
