@@ -21,8 +21,8 @@
 #include "tools/csvadm/output/progress.h"
 #include "tools/csvadm/vm/ha.h"
 #include "tools/csvadm/vm/target.h"
-#include "tools/csvadm/volume/claims.h"
 #include "tools/csvadm/vm/waiting.h"
+#include "tools/csvadm/volume/claims.h"
 
 #define DECIDE_MS 120000
 #define SETTLE_MS 3000
