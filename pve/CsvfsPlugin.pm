@@ -256,6 +256,13 @@ sub ask_csvadm {
     return decode_json($json);
 }
 
+sub ask_parser {
+    my @words = ('csv-vm-parse', @_);
+    my $json = '';
+    return decode_json($json) if eval { run_command(\@words, outfunc => sub { $json .= shift }); 1 };
+    die 'csvfs: ' . (eval { decode_json($json)->{error}{message} } // "@words has failed") . "\n";
+}
+
 # The lease of whoever writes the file, or undef.
 sub lease_of {
     my ($path) = @_;
@@ -286,9 +293,7 @@ sub role_of {
 # csvfs has rules for a file without a declaration too, so a full volume does not keep a VM from starting.
 sub declare {
     my ($path, $vm, $role) = @_;
-    my $json = '';
-    eval { run_command(['csv-vm-parse', 'declare', $path, $vm, $role], outfunc => sub { $json .= shift }); 1 }
-        or warn 'csvfs: ' . (eval { decode_json($json)->{error}{message} } // "cannot record the VM of $path") . "\n";
+    eval { ask_parser('declare', $path, $vm, $role) } or warn $@;
     return;
 }
 
@@ -370,7 +375,7 @@ sub uses_clones {
     my ($class, $scfg, $volname) = @_;
     return 0 if !$class->is_raw($volname);
     require_online($scfg);
-    return scalar grep { $_ eq 'clones' } @{ ask_csvadm('volume', 'info', $scfg->{path})->{features} };
+    return ask_parser('clones', $scfg->{path})->{clones} ? 1 : 0;
 }
 
 # Proxmox does not list what lies in a hidden folder.

@@ -4,10 +4,14 @@
  * one line of JSON.  A problem is in the key "error", and sets the exit status.
  */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
+#include <unistd.h>
 
+#include "csv/ioctl.h"
 #include "lib/base/version.h"
 #include "lib/text/number.h"
 #include "lib/vm/scope.h"
@@ -196,6 +200,24 @@ static void declare(char **args)
 			       strerror(errno));
 }
 
+/* Whether the volume of a directory has clones.  The mount answers, so this node needs no path to the LUN. */
+static void clones(char **args)
+{
+	static struct csv_ioctl_clone nothing;
+	int folder = open(args[0], O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	enum csv_err err = CSV_NOTSUP;
+
+	if (folder >= 0 && !ioctl(folder, CSV_IOC_CLONE, &nothing))
+		err = (enum csv_err)nothing.err;
+	else if (errno != ENOTTY) /* a mount of release 0.2.0 */
+		err = errno == EROFS ? CSV_OK : csv_err_from_errno(errno);
+	if (err && err != CSV_NOTSUP)
+		csv_vm_problem(r, err, "cannot ask the volume of %s: %s", args[0], csv_err_text(err));
+	put("clones", json_boolean(!err));
+	if (folder >= 0)
+		close(folder);
+}
+
 static const struct command {
 	const char *name, *operands;
 	int min, max;
@@ -204,6 +226,7 @@ static const struct command {
 	{ "resolve", "DEFINITION [BOOT_DIR [SHA256]]", 1, 3, resolve },
 	{ "own", "DEFINITION", 1, 1, own },
 	{ "declare", "FILE VM disk|tpm|cloudinit", 3, 3, declare },
+	{ "clones", "DIRECTORY", 1, 1, clones },
 	{ "find", "DEFINITION", 1, 1, find },
 	{ "container", "FILE", 1, 1, container },
 	{ "overlays", "FILE...", 1, INT32_MAX, overlays },

@@ -46,6 +46,7 @@ package PVE::QemuConfig {
 package PVE::Storage::DirPlugin {
     sub on_add_hook { return }
     sub on_delete_hook { return }
+    sub volume_has_feature { return 0 }
     sub activate_volume { return }
     sub deactivate_volume { return }
     sub filesystem_path { return "$_[1]{path}/images/$_[2]" }
@@ -79,6 +80,7 @@ $calls{connect} = sub { $plugin->check_connection('san1', $scfg) };
 $calls{connect_incoming} = sub { local $ENV{PVE_MIGRATED_FROM} = 'source'; $calls{connect}->() };
 $calls{add} = sub { $plugin->on_add_hook('san1', $scfg); return };
 $calls{remove} = sub { $plugin->on_delete_hook('san1', $scfg); return };
+$calls{can_snapshot} = sub { $plugin->volume_has_feature($scfg, 'snapshot', 'san1', '100/vm-100-disk-0.raw') };
 $calls{deactivate} = sub { $plugin->deactivate_volume('san1', $scfg, $_) for @_; return };
 $| = 1;
 while (<STDIN>) {

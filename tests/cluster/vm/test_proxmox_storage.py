@@ -8,6 +8,7 @@ import subprocess
 
 import pytest
 
+import redirect
 from commands import adm, volume
 from daemons import server_at, stop_pids
 from harness import csvfs
@@ -100,11 +101,12 @@ def test_another_volume_at_the_path_is_left_alone(cluster, pve):
 def test_a_local_volume_needs_no_csvlockd(cluster, tmp_path):
     node, lun, mount = cluster.node("n1"), tmp_path / "lun", tmp_path / "mount"
     node.run(["sh", "-ec", f"truncate -s 2G {lun}; mkdir {mount}"])
-    adm(node, "format", lun, "--name", "alone")
+    adm(node, "format", lun, "--name", "alone", "--no-clones")
     adm(node, "mount", lun, mount, "-o", f"lock=local,run_dir={tmp_path}")
     try:
         with daemon(node, mount) as pve:
             wait_active(cluster, pve)
+            assert pve.call("can_snapshot") == {"result": [0]}
     finally:
         node.run(["umount", "--lazy", mount])
 
@@ -129,6 +131,13 @@ def test_without_the_lun(cluster, pve):
     cluster.lun_heal("n1")
     csvfs.wait_online(cluster.node("n1"))
     wait_active(cluster, pve)
+
+
+def test_a_redirected_node_has_snapshots(cluster, pve):
+    with redirect.addresses(cluster):
+        cluster.lun_cut("n1")
+        redirect.wait_redirected(cluster, cluster.node("n1"))
+        assert pve.call("can_snapshot task") == {"result": [1]}
 
 
 def test_while_csvfs_hangs(cluster, pve):
