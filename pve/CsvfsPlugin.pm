@@ -10,8 +10,10 @@ use warnings;
 use File::Basename qw(basename dirname);
 use File::Path qw(make_path remove_tree);
 use IO::Select;
-use JSON::PP qw(decode_json encode_json);
+use JSON::PP qw(decode_json);
+use List::Util qw(max);
 use POSIX ();
+use Storable qw(freeze thaw);
 use Time::HiRes qw(CLOCK_MONOTONIC clock_gettime);
 
 use PVE::ProcFSTools;
@@ -78,6 +80,7 @@ my %LOST = map { $_ => 1 } qw(fenced failed down);
 
 my %late;        # by name: the pipe of a probe that has not answered in time
 my %reported;    # by path: what csvlockd last said about the volume
+my $in_probe;
 
 sub now {
     return clock_gettime(CLOCK_MONOTONIC);
@@ -90,14 +93,18 @@ sub run_probe {
     open(my $null, '+<', '/dev/null') or return;
     opendir(my $folder, '/proc/self/fd') or return;
     POSIX::dup2(fileno($null), $_) for grep { /^\d+\z/ && $_ != fileno($pipe) } readdir($folder);
-    syswrite($pipe, encode_json(eval { +{ result => [$code->()] } } // { error => "$@" }));
+    $in_probe = 1;
+    my @warnings;
+    local $SIG{__WARN__} = sub { push(@warnings, "$_[0]") };
+    my $answer = eval { +{ result => [$code->()] } } // { error => "$@" };
+    syswrite($pipe, freeze({ %$answer, warnings => \@warnings }));
     return;
 }
 
 # Runs the code in a process that nobody waits for, and returns its results or throws its error. Returns nothing if the
-# code is late, or if the last probe of that name is still running.
+# code is late, or if the last probe of that name is still running. While $is_worth_waiting says so, the time begins anew.
 sub probe {
-    my ($name, $seconds, $code) = @_;
+    my ($name, $seconds, $code, $is_worth_waiting) = @_;
     return if $late{$name} && !IO::Select->new($late{$name})->can_read(0);
     delete $late{$name};
     my $deadline = now() + $seconds;
@@ -109,11 +116,12 @@ sub probe {
     }
     close($writer);
     waitpid($pid, 0);
-    my $json = '';
-    while ((my $left = $deadline - now()) > 0) {
-        next if !IO::Select->new($reader)->can_read($left);
-        next if sysread($reader, $json, 65536, length($json)) // 1;
-        my $answer = decode_json($json || '{"result": []}');
+    my $bytes = '';
+    while (now() < $deadline || $is_worth_waiting && $is_worth_waiting->() && ($deadline = now() + $seconds)) {
+        next if !IO::Select->new($reader)->can_read(max(0, $deadline - now()));
+        next if sysread($reader, $bytes, 65536, length($bytes)) // 1;
+        my $answer = length($bytes) && thaw(($bytes =~ /(.*)/s)[0]) or return;
+        warn $_ for @{ $answer->{warnings} };
         die $answer->{error} if $answer->{error};
         return @{ $answer->{result} };
     }
@@ -238,13 +246,27 @@ sub status {
     return ($size, $free, $size - $free, 1);
 }
 
-# Proxmox asks these questions without activating the storage.
-for my $question (qw(volume_size_info volume_snapshot_info get_volume_attribute)) {
+# Returns what the code finds on the volume. A pause may begin meanwhile, and only a task waits for its end.
+sub look {
+    my ($scfg, $code) = @_;
+    return $code->() if $in_probe;
+    require_online($scfg);
+    return $code->() if in_task();
+    my ($why, $wants_list) = (undef, wantarray);
+    my ($found) = probe("look $scfg->{path}", 1, sub { [$wants_list ? $code->() : scalar $code->()] },
+        sub { ($why) = why_offline($scfg); !$why });
+    die(($why // "the volume of $scfg->{path} does not answer") . "; see csvadm status\n") if !$found;
+    return $wants_list ? @$found : $found->[0];
+}
+
+# The calls that only read, and the place of the storage's configuration among their arguments.
+my %QUESTIONS = (volume_size_info => 0, volume_snapshot_info => 0, get_volume_attribute => 0, list_volumes => 1);
+
+for my $question (keys %QUESTIONS) {
     no strict 'refs';
     *$question = sub {
-        my ($class, $scfg, @rest) = @_;
-        require_online($scfg);
-        return $class->${ \"SUPER::$question" }($scfg, @rest);
+        my ($class, @args) = @_;
+        return look($args[$QUESTIONS{$question}], sub { $class->${ \"SUPER::$question" }(@args) });
     };
 }
 
@@ -374,8 +396,7 @@ sub is_raw {
 sub uses_clones {
     my ($class, $scfg, $volname) = @_;
     return 0 if !$class->is_raw($volname);
-    require_online($scfg);
-    return ask_parser('clones', $scfg->{path})->{clones} ? 1 : 0;
+    return look($scfg, sub { ask_parser('clones', $scfg->{path})->{clones} ? 1 : 0 });
 }
 
 # Proxmox does not list what lies in a hidden folder.

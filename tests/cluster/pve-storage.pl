@@ -47,6 +47,7 @@ package PVE::Storage::DirPlugin {
     sub on_add_hook { return }
     sub on_delete_hook { return }
     sub volume_has_feature { return 0 }
+    sub list_volumes { return qx(echo >$_[2]{path}/listed; sync $_[2]{path}/listed) || [{ volid => 'disk.raw' }] }
     sub activate_volume { return }
     sub deactivate_volume { return }
     sub filesystem_path { return "$_[1]{path}/images/$_[2]" }
@@ -81,6 +82,7 @@ $calls{connect_incoming} = sub { local $ENV{PVE_MIGRATED_FROM} = 'source'; $call
 $calls{add} = sub { $plugin->on_add_hook('san1', $scfg); return };
 $calls{remove} = sub { $plugin->on_delete_hook('san1', $scfg); return };
 $calls{can_snapshot} = sub { $plugin->volume_has_feature($scfg, 'snapshot', 'san1', '100/vm-100-disk-0.raw') };
+$calls{list} = sub { $plugin->list_volumes('san1', $scfg) };
 $calls{deactivate} = sub { $plugin->deactivate_volume('san1', $scfg, $_) for @_; return };
 $| = 1;
 while (<STDIN>) {

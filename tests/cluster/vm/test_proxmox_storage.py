@@ -125,7 +125,10 @@ def test_without_quorum(cluster, pve):
 
 
 def test_without_the_lun(cluster, pve):
+    """The list begins while the volume is still online."""
+    assert pve.call("list") == {"result": [[{"volid": "disk.raw"}]]}
     cluster.lun_cut("n1")
+    assert "is 'paused'" in pve.call("list")["error"]
     wait_offline(cluster, pve, "is 'paused'")
     assert "error" in pve.call("size")
     cluster.lun_heal("n1")
