@@ -26,7 +26,7 @@ class Reader:
 
     def __init__(self, cluster: Any, name: str, folder: Path) -> None:
         self.cluster, self.path, self.folder = cluster, ROOT / "docs" / name, folder
-        conditions = {"testbed", "trixie" if has_shared_filesystems() else "bookworm"}
+        conditions = {"testbed", "cpg", "trixie" if has_shared_filesystems() else "bookworm"}
         self.blocks = guide.blocks(self.path, [node.name for node in cluster.nodes], conditions)
         self.variables = ""  # A shell variable lasts for the rest of the page.
         self.monitor: Any = None

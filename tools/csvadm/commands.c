@@ -140,7 +140,10 @@ const struct csv_command csv_commands[] = {
 			  "address of its name, or its only address." },
 			{ "migration-address", 'm', "ADDRESS", "This node's address for migrations. The default is "
 			  "the cluster address." },
-			{ "name", 'n', "NAME", "This node's name. The default is the host name up to the first dot." }),
+			{ "name", 'n', "NAME", "This node's name. The default is the host name up to the first dot." },
+			{ "lock", 'l', "cpg|dlm", "Who grants locks: csvlockd itself, which is the default, or the "
+			  "kernel's DLM. For dlm, the command configures and starts dlm_controld, and nodes that join "
+			  "do the same. To change an existing cluster, run it on each node." }),
 		.example = "csvadm cluster init hv\n"
 			   "csvadm cluster init hv --address 10.0.2.1 --migration-address 10.0.3.1",
 		.run = csv_cmd_cluster_init,
@@ -152,22 +155,25 @@ const struct csv_command csv_commands[] = {
 		.details = "The command logs in to each node as root by ssh. It fetches the keys, adds this node to every "
 			   "node list, and starts corosync and csvlockd. All nodes must be online, and their volumes "
 			   "can stay mounted. If the command is interrupted, run it again.\n"
-			   "In an adopted cluster, it only fetches the TLS key and starts csvlockd.",
+			   "In an adopted cluster, it leaves corosync alone. The node also gets the DLM if HOST was set "
+			   "up with --lock dlm, and the volumes that were added with --open-iscsi.",
 		.options = CSV_OPTIONS(
 			{ "address", 'a', "ADDRESS", "This node's address for cluster traffic. The default is the "
 			  "one that leads to the other nodes." },
 			{ "migration-address", 'm', "ADDRESS", "This node's address for migrations. The default is "
 			  "the one that leads to HOST's migration address." },
-			{ "name", 'n', "NAME", "This node's name. The default is the host name up to the first dot." }),
+			{ "name", 'n', "NAME", "This node's name. The default is the host name up to the first dot." },
+			{ "yes", 'y', NULL, "Do not ask before changing settings of open-iscsi or multipath." }),
 		.example = "csvadm cluster join n1",
 		.run = csv_cmd_cluster_join,
 	},
 	{
 		.name = "cluster leave",
 		.summary = "Take this node out of its cluster",
-		.details = "The node must have no VMs and no volumes. The command stops and disables corosync and "
-			   "csvlockd, updates the other nodes by ssh, and deletes the keys here. In an adopted cluster it "
-			   "leaves corosync alone. If the command is interrupted, run it again.",
+		.details = "The node must have no VMs and no volumes. The command stops and disables corosync, "
+			   "csvlockd and a DLM that csvadm has set up, updates the other nodes by ssh, and deletes the "
+			   "keys here. In an adopted cluster it leaves corosync alone. "
+			   "If the command is interrupted, run it again.",
 		.options = CSV_OPTIONS({ "local", 'l', NULL, "Do not contact the other nodes. Run csvadm cluster remove "
 					 "on one of them afterwards." }),
 		.example = "csvadm cluster leave",

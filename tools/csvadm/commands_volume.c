@@ -53,7 +53,12 @@ const struct csv_command csv_volume_commands[] = {
 			   "is entered by its name in /dev/disk/by-id. It is safe to run the command again.",
 		.options = CSV_OPTIONS(
 			{ "options", 'o', "OPTION,...", "Mount options, such as path_timeout=60. _netdev and nofail are "
-			  "always added.", CSV_OPTION_SHORT | CSV_OPTION_LIST }),
+			  "always added.", CSV_OPTION_SHORT | CSV_OPTION_LIST },
+			{ "open-iscsi", 'i', NULL, "Let open-iscsi log in to the URL's portals, with dm-multipath if there "
+			  "are several. The command then adds the volume on all nodes by ssh, and nodes that join later "
+			  "get it too." },
+			{ "local", 'l', NULL, "With --open-iscsi, add the volume only on this node." },
+			{ "yes", 'y', NULL, "Do not ask before changing settings of open-iscsi or multipath." }),
 		.example = "csvadm volume add " CSV_EXAMPLE_LUN " /csv/vol1",
 		.run = csv_cmd_volume_add,
 	},
@@ -62,7 +67,8 @@ const struct csv_command csv_volume_commands[] = {
 		.operands = "VOLUME",
 		.summary = "Unmount a volume and stop mounting it at boot",
 		.details = "The volume's data and the other nodes are not affected. Name a volume that is not mounted by "
-			   "its directory or LUN.",
+			   "its directory or LUN. The command also undoes what volume add --open-iscsi has changed on this "
+			   "node, unless something else still uses it.",
 		.example = "csvadm volume remove /csv/vol1",
 		.run = csv_cmd_volume_remove,
 	},

@@ -91,10 +91,15 @@ except OSError:
     pass
 sys.exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
 """
+OWN_SBIN = """
+mkdir -p /run/sbin/up /run/sbin/work
+mount -n -t overlay -o lowerdir=/usr/sbin,upperdir=/run/sbin/up,workdir=/run/sbin/work overlay /usr/sbin
+rm -f /usr/sbin/csvadm /usr/sbin/mount.csvfs
+"""
 NET6 = "fd00:c5::"
 
 
-def start_sshd(cluster, node):
+def start_sshd(cluster, node, programs=BIN):
     """Root logs in from node to node with a key of this test, and over IPv6 only with a password."""
     key = cluster.state / "ssh-key"
     node.path("/run/sshd").mkdir(exist_ok=True)
@@ -105,7 +110,7 @@ def start_sshd(cluster, node):
     node.path("/etc/ssh/sshd_config").write_text(
         f"HostKey {key}\nAuthorizedKeysFile {key}.pub\nStrictModes no\nPasswordAuthentication no\n"
         "Subsystem sftp internal-sftp\n"
-        f"SetEnv PATH={BIN}:/usr/sbin:/usr/bin:/sbin:/bin\n"
+        f"SetEnv PATH={programs}:/usr/sbin:/usr/bin:/sbin:/bin\n"
         f"Match Address {NET6}/64\nPubkeyAuthentication no\nPasswordAuthentication yes\nPermitRootLogin yes\n")
     node.spawn("sshd", ["/usr/sbin/sshd", "-D", "-e"])
     wait_until(f"sshd of {node.name}", node.path("/run/sshd.pid").exists, 20, dead=node.dead_reason("sshd"))
@@ -230,6 +235,11 @@ def create(machines):
     refused(n1, 2, "cluster", "init", "hv", parts=("--address", n1.address("clus")))
     refused(n1, 2, "cluster", "init", "hv", "--address", n2.address("clus"), parts=("not an address of this node",))
     refused(n2, 5, "cluster", "join", n1.address("clus"), parts=("cluster init",))
+    refused(n1, 2, "cluster", "init", "hv", "--lock", "gfs", parts=("cpg or dlm",))
+    refused(n1, 2, "volume", "add", "/dev/sdz", POINT, "--open-iscsi", parts=("URL",))
+    n1.run(["install", "-D", "/dev/stdin", "/etc/dlm/dlm.conf"], input="enable_fencing = 0\n")
+    refused(n1, 3, "cluster", "init", "hv", "--lock", "dlm", parts=("enable_fencing = 0",))
+    n1.run(["rm", "-r", "/etc/dlm"])
     assert text(n1, CONF) == SAMPLE
 
     made = adm(n1, "cluster", "init", "hv", "--address", n1.address("clus"), "--migration-address", n1.address("mig"))
@@ -294,6 +304,25 @@ def examine(machines):
     assert n3.path(PSK).stat().st_mode & 0o777 == 0o644
 
 
+def stop_sshd(node):
+    node.signal([node.pid_of("sshd")], signal.SIGTERM)
+    wait_until("sshd to end", lambda: not node.pid_of("sshd"), 30)
+
+
+def hide_csvadm(machines):
+    """n2's ssh fails, and then does not find csvadm, as after make install PREFIX=/opt. n2 is healthy all the time."""
+    _, n2, n3 = machines.nodes
+    leave = [BIN / "csvadm", "cluster", "leave"]
+    n2.run(["sh", "-ec", OWN_SBIN])
+    stop_sshd(n2)
+    said = n3.run(leave, check=False).stderr
+    assert "ssh root@" in said and "cluster remove" not in said, said
+    start_sshd(machines, n2, programs="/nowhere")
+    said = n3.run(leave, check=False).stderr
+    assert "root's PATH" in said and "cluster remove" not in said, said
+    n2.run(["ln", "-s", BIN / "csvadm", "/usr/sbin/mount.csvfs"])
+
+
 def shrink(machines):
     """n3 leaves. n2 dies and is removed."""
     n1, n2, n3 = machines.nodes
@@ -312,6 +341,7 @@ def shrink(machines):
         refused(n3, 2, "cluster", "leave", parts=("not UTF-8",))
         assert n3.named("corosync")
         node.path(CONF).write_bytes(good)
+    hide_csvadm(machines)
     assert adm(n3, "cluster", "leave", timeout=120)["left"] == "hv"
     assert text(n3, CONF) == SAMPLE and not n3.path(AUTHKEY).exists() and not n3.path(PSK).exists()
     assert not n3.named("corosync") and not n3.named("csvlockd")
@@ -322,8 +352,7 @@ def shrink(machines):
     stop(n2, "csvlockd-watch", "corosync")
     wait_until("n2 to be offline", lambda: "offline" in doctor(n1)[1].get("members", {}).get("message", ""), 60)
     refused(n3, 5, "cluster", "join", n1.address("clus"), parts=("corosync does not run",))
-    n2.signal([n2.pid_of("sshd")], signal.SIGTERM)
-    wait_until("sshd to end", lambda: not n2.pid_of("sshd"), 30)
+    stop_sshd(n2)
     refused(n3, 6, "cluster", "join", n1.address("clus"), parts=("ssh root@", "cluster remove n2"))
     assert [node["name"] for node in adm(n1, "cluster", "remove", "n2")["nodes"]] == ["n1"]
     assert_cluster([n1])

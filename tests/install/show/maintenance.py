@@ -11,9 +11,8 @@ from harness.instance import ROOT
 from vm import bootsector
 
 from . import checks, guest, libvirt, steps
-from .site import LUN, MOUNT, PATIENCE_S, PORTAL, SECOND_PORTAL, Host, Site
+from .site import IQN, LUN, MOUNT, PATIENCE_S, PORTAL, SECOND_PORTAL, Host, Site
 
-DISKS = ROOT / "docs" / "DISKS.md"
 MULTIPATH_CONF = r"defaults {\n find_multipaths yes\n}\noverrides {\n no_path_retry fail\n}\n"
 MORE_RECORDS = 3  # after each command; the first may have been written before it ended
 LIMIT_GUEST = 'systemctl set-property --runtime "$(ps -o unit:99= -C qemu-system-x86)" CPUQuota=15%'
@@ -36,14 +35,15 @@ def create_cluster(site: Site, lock: str) -> None:
 
 
 def log_in(node: Host) -> str:
-    """Returns the LUN's name on this node."""
+    """The administrator logs in without csvadm. Returns the LUN's name on this node."""
     if node.name == "n3":
         return LUN
-    discover, *rest = guide.listing(DISKS, "iscsiadm -m discovery").splitlines()
+    discover, target = f"iscsiadm -m discovery -t st -p {PORTAL}", f"iscsiadm -m node -T {IQN}"
     if node.name == "n2":
         node.type(f"printf '{MULTIPATH_CONF}' >/etc/multipath.conf && systemctl restart multipathd")
         node.type(discover.replace(PORTAL, SECOND_PORTAL))
-    for command in (discover, *rest[:-1]):
+    for command in (discover, f"{target} --op update -n node.startup -v automatic",
+                    f"{target} --op update -n node.session.timeo.replacement_timeout -v 30", f"{target} --login"):
         node.type(command)
     pattern = "dm-uuid-mpath-*" if node.name == "n2" else "wwn-*"
     disk: str = wait_until(f"the disk of {node.name}", lambda: node.ask(f"find /dev -name '{pattern}'"),

@@ -181,7 +181,7 @@ static void check_dlm(struct csv_doctor *d)
 	csv_why_init(&why);
 	csv_find_program("csv-dlm-space", program);
 	if (csv_child_check((const char *[]){ program, "--check", NULL }, "", &why))
-		csv_finding(d, CSV_WARNING, "dlm", "to use lock=dlm, set up the DLM as INSTALL.md describes",
+		csv_finding(d, CSV_WARNING, "dlm", "to use lock=dlm, run csvadm cluster init --lock dlm",
 			    "the kernel's DLM is configured, but csvfs cannot use it: %s", why.text);
 	else
 		csv_finding(d, CSV_FINE, "dlm", NULL, "the kernel's DLM is usable");

@@ -6,6 +6,7 @@
 #include <poll.h>
 #include <spawn.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
@@ -120,6 +121,23 @@ enum csv_err csv_child_json(const char *const argv[], int errors, json_t **print
 		return csv_fail(why, CSV_IO, "", "%s was interrupted by SIG%s", basename(argv[0]),
 				sigabbrev_np(WTERMSIG(status)) ?: "RT");
 	return err;
+}
+
+char *csv_child_output(const char *const argv[])
+{
+	int output = memfd_create("output", MFD_CLOEXEC);
+	char *text = NULL;
+	off_t size;
+	pid_t pid;
+
+	if (output < 0)
+		return NULL;
+	if (!csv_child_start(argv, (const int[]){ CSV_CHILD_NULL, output, CSV_CHILD_NULL }, &pid, NULL) &&
+	    TEMP_FAILURE_RETRY(waitpid(pid, NULL, 0)) == pid && (size = lseek(output, 0, SEEK_END)) >= 0 &&
+	    (text = calloc(1, (size_t)size + 1)) && pread(output, text, (size_t)size, 0) < 0)
+		*text = 0;
+	close(output);
+	return text;
 }
 
 enum csv_err csv_child_check(const char *const argv[], const char *hint, struct csv_why *why)

@@ -32,5 +32,7 @@ enum csv_err csv_child_start(const char *const argv[], const int fds[3], pid_t *
  * IO: it cannot start, or a signal has ended it before its answer.
  */
 enum csv_err csv_child_json(const char *const argv[], int errors, json_t **printed, struct csv_why *why);
+/* The standard output of a program, or NULL if it cannot start. The caller frees it. */
+char *csv_child_output(const char *const argv[]);
 
 #endif

@@ -6,17 +6,22 @@
 #include <unistd.h>
 
 #include "lib/base/try.h"
+#include "lib/text/json.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/setup/address.h"
+#include "tools/csvadm/setup/dlm.h"
 #include "tools/csvadm/setup/etc.h"
-#include "tools/csvadm/setup/peers.h"
+#include "tools/csvadm/setup/open_iscsi.h"
 #include "tools/csvadm/setup/services.h"
+#include "tools/csvadm/setup/spread.h"
 
 struct wish {
 	const char *operand; /* the cluster's name or a member's address; may be NULL */
 	struct csv_coro_node node;
 	bool named; /* node.name comes from --name */
 	char migration_address[CSV_CORO_ADDRESS_SIZE];
+	enum { LOCK_AS_IT_IS, LOCK_CPG, LOCK_DLM } lock;
+	json_t *volumes; /* that a joining node gets: see spread.h */
 };
 
 static enum csv_err parse(struct csv_call *c, struct wish *w)
@@ -29,6 +34,10 @@ static enum csv_err parse(struct csv_call *c, struct wish *w)
 			TRY(csv_address_given("--address", g->value, w->node.address[0], &c->why));
 		else if (g->option->key == 'm')
 			TRY(csv_address_given("--migration-address", g->value, w->migration_address, &c->why));
+		else if (g->option->key == 'l' && !csv_has_word("cpg,dlm", g->value))
+			return csv_usage(c, "--lock takes cpg or dlm");
+		else if (g->option->key == 'l')
+			w->lock = strcmp(g->value, "dlm") ? LOCK_CPG : LOCK_DLM;
 	}
 	w->operand = c->argv[1];
 	w->named = name != host;
@@ -68,8 +77,19 @@ static enum csv_err choose_migration(struct csv_call *c, const struct wish *w, c
 			"cannot find this node's address for migrations");
 }
 
-static enum csv_err finish(struct csv_call *c, const struct csv_setup *old, const char *cluster, uint64_t version,
-			   bool quorum)
+/* A volume keeps its lock engine while any node has it mounted, so the DLM goes only from a node without mounts. */
+static enum csv_err check_lock(struct csv_call *c, const struct wish *w)
+{
+	if (w->lock == LOCK_DLM)
+		return csv_dlm_may_set_up(&c->why);
+	if (w->lock == LOCK_AS_IT_IS || !csv_dlm_is_set_up())
+		return CSV_OK;
+	TRY(csv_setup_refuse_mounts(c, "turn the DLM off", &c->why));
+	return csv_dlm_wait_unused(c);
+}
+
+static enum csv_err finish(struct csv_call *c, const struct wish *w, const struct csv_setup *old, const char *cluster,
+			   uint64_t version, bool quorum)
 {
 	enum csv_err err = csv_setup_start(c, old, version);
 	struct csv_votes votes;
@@ -81,6 +101,8 @@ static enum csv_err finish(struct csv_call *c, const struct csv_setup *old, cons
 		err = csv_service_start(c, CSV_QDEVICE, false);
 	if (!err && quorum)
 		err = csv_services_wait(c, cluster, true);
+	if (!err && w->lock != LOCK_AS_IT_IS)
+		err = w->lock == LOCK_DLM ? csv_dlm_set_up(c) : csv_dlm_take_down(c);
 	return err ? err : csv_setup_report(c);
 }
 
@@ -118,7 +140,7 @@ static enum csv_err adopt(struct csv_call *c, const struct wish *w, struct csv_s
 	}
 	csv_setup_make_keys(&s->keys);
 	err = csv_setup_write_migration(&m, s->keys.tls, &c->why);
-	return err ? err : finish(c, s, live->conf.cluster, 0, false);
+	return err ? err : finish(c, w, s, live->conf.cluster, 0, false);
 }
 
 /* ---- cluster init ---- */
@@ -146,7 +168,7 @@ static enum csv_err create(struct csv_call *c, struct wish *w, struct csv_setup 
 	if (!err)
 		err = csv_setup_write_cluster(s, text, &s->keys, &c->why);
 	free(text);
-	return err ? err : finish(c, s, w->operand, 0, true);
+	return err ? err : finish(c, w, s, w->operand, 0, true);
 }
 
 /* New keys are made only while the node is alone: otherwise they would differ from those of the other nodes. */
@@ -173,7 +195,7 @@ static enum csv_err resume(struct csv_call *c, const struct wish *w, struct csv_
 		err = csv_setup_write_migration(&m, s->keys.tls, &c->why);
 	if (!err)
 		err = csv_setup_write_cluster(s, s->text, &s->keys, &c->why);
-	return err ? err : finish(c, s, s->file.cluster, 0, s->file.count == 1);
+	return err ? err : finish(c, w, s, s->file.cluster, 0, s->file.count == 1);
 }
 
 enum csv_err csv_cmd_cluster_init(struct csv_call *c)
@@ -181,6 +203,7 @@ enum csv_err csv_cmd_cluster_init(struct csv_call *c)
 	struct csv_setup s = { 0 };
 	struct wish w = { 0 };
 	enum csv_err err = parse(c, &w);
+	bool had_dlm = csv_dlm_is_set_up();
 	int lock = -1;
 
 	if (!err && w.operand)
@@ -189,10 +212,14 @@ enum csv_err csv_cmd_cluster_init(struct csv_call *c)
 		err = csv_etc_lock(&lock, &c->why);
 	if (!err)
 		err = csv_setup_load(&s, &c->why);
+	if (!err)
+		err = check_lock(c, &w);
 	if (!err && s.kind == CSV_SETUP_FOREIGN)
 		err = adopt(c, &w, &s, w.operand, NULL);
 	else if (!err)
 		err = s.kind == CSV_SETUP_MANAGED ? resume(c, &w, &s) : create(c, &w, &s);
+	if (!err && s.kind == CSV_SETUP_MANAGED && s.file.count > 1 && had_dlm != csv_dlm_is_set_up())
+		csv_warning(c, "run csvadm cluster init --lock %s on each other node too", had_dlm ? "cpg" : "dlm");
 	if (lock >= 0)
 		close(lock);
 	free(s.text);
@@ -262,7 +289,35 @@ static enum csv_err join_managed(struct csv_call *c, struct wish *w, struct csv_
 		err = csv_setup_write_cluster(&p->local, p->text, &keys, &c->why);
 	if (!err)
 		err = csv_peers_reload(p);
-	return err ? err : finish(c, &p->local, p->conf.cluster, p->conf.version, true);
+	return err ? err : finish(c, w, &p->local, p->conf.cluster, p->conf.version, true);
+}
+
+/* The node follows the member's choice of the DLM and its volumes. */
+static enum csv_err check_stack(struct csv_call *c, struct wish *w, const struct csv_peer *member)
+{
+	w->lock = csv_json_is(member->state, "lock", "dlm") ? LOCK_DLM : LOCK_AS_IT_IS;
+	w->volumes = json_incref(json_object_get(member->state, "volumes"));
+	TRY(check_lock(c, w));
+	for (size_t i = 0; i < json_array_size(w->volumes); i++)
+		TRY(csv_open_iscsi_check(csv_json_text(json_array_get(w->volumes, i), "url"), &c->why));
+	return CSV_OK;
+}
+
+static enum csv_err add_volumes(struct csv_call *c, const struct wish *w)
+{
+	for (size_t i = 0; i < json_array_size(w->volumes); i++) {
+		json_t *volume = json_array_get(w->volumes, i);
+		enum csv_err err;
+
+		json_object_set_new(volume, "yes", json_boolean(csv_flag(c, "--yes")));
+		err = csv_volume_receive(c, volume);
+		if (err) {
+			csv_warning(c, "this node has joined, but lacks the volume on %s; run the command again for it",
+				    csv_json_text(volume, "dir"));
+			return err;
+		}
+	}
+	return CSV_OK;
 }
 
 static enum csv_err join(struct csv_call *c, struct wish *w, struct csv_peers *p)
@@ -276,6 +331,7 @@ static enum csv_err join(struct csv_call *c, struct wish *w, struct csv_peers *p
 	if (!*cluster || !*csv_peer_text(member, "tls_key"))
 		return csv_fail(&c->why, CSV_NOCLUSTER, "run csvadm cluster init there first",
 				"%.100s is not a node of a csvfs cluster", w->operand);
+	TRY(check_stack(c, w, member));
 	if (p->local.kind == CSV_SETUP_FOREIGN) {
 		err = csv_etc_lock(&p->local_lock, &c->why);
 		return err ? err : adopt(c, w, &p->local, cluster, member);
@@ -304,5 +360,10 @@ enum csv_err csv_cmd_cluster_join(struct csv_call *c)
 	if (!err)
 		err = join(c, &w, p);
 	csv_peers_close(p);
+	if (!err)
+		err = add_volumes(c, &w);
+	if (err)
+		json_decrefp(&c->result);
+	json_decref(w.volumes);
 	return err;
 }

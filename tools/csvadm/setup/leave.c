@@ -6,6 +6,7 @@
 #include "lib/vm/scope.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/node/vms.h"
+#include "tools/csvadm/setup/dlm.h"
 #include "tools/csvadm/setup/etc.h"
 #include "tools/csvadm/setup/fstab.h"
 #include "tools/csvadm/setup/peers.h"
@@ -50,7 +51,7 @@ static enum csv_err refuse_in_use(struct csv_call *c)
 			err = csv_fail(&c->why, CSV_BUSY, "run csvadm volume remove for it first",
 				       CSV_FSTAB " has a volume on %.200s", entry.dir);
 	free(fstab);
-	return err;
+	return !err && csv_dlm_is_set_up() ? csv_dlm_wait_unused(c) : err;
 }
 
 /*
@@ -71,6 +72,8 @@ static enum csv_err leave(struct csv_call *c, struct csv_peers *p, bool local_on
 		err = refuse_in_use(c); /* again, under the lock */
 	if (!err)
 		err = csv_service_stop(c, CSV_LOCKD);
+	if (!err)
+		err = csv_dlm_take_down(c);
 	if (!err && managed && p->local.file.has_witness && !csv_service_check_qdevice(NULL))
 		err = csv_service_stop(c, CSV_QDEVICE);
 	if (!err && managed)

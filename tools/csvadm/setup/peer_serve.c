@@ -7,16 +7,19 @@
 
 #include "lib/text/json.h"
 #include "tools/csvadm/csvadm.h"
+#include "tools/csvadm/setup/dlm.h"
 #include "tools/csvadm/setup/etc.h"
 #include "tools/csvadm/setup/node.h"
+#include "tools/csvadm/setup/open_iscsi.h"
 #include "tools/csvadm/setup/services.h"
+#include "tools/csvadm/setup/spread.h"
 
 /* A foreign cluster's corosync.conf and authkey are never sent. */
-static json_t *describe(struct csv_setup *s)
+static json_t *describe(struct csv_call *c, struct csv_setup *s)
 {
 	bool managed = s->kind == CSV_SETUP_MANAGED;
 	const struct csv_coro_node *self = managed ? csv_setup_self(&s->file) : NULL;
-	json_t *state = json_object();
+	json_t *state = json_object(), *volumes;
 	struct csv_votes votes;
 
 	if (s->kind == CSV_SETUP_NONE)
@@ -31,6 +34,11 @@ static json_t *describe(struct csv_setup *s)
 	csv_out_u64(state, "running_version", s->live.conf.version);
 	if (s->live.conf.has_witness && csv_corosync_votes(&votes))
 		json_object_set_new(state, "witness_votes", json_boolean(votes.witness == CSV_WITNESS_VOTING));
+	if (csv_dlm_is_set_up())
+		csv_out_str(state, "lock", "dlm");
+	volumes = csv_spread_volumes(c);
+	if (volumes)
+		json_object_set_new(state, "volumes", volumes);
 	return state;
 }
 
@@ -67,6 +75,10 @@ static enum csv_err perform(struct csv_call *c, const json_t *message, struct cs
 		return csv_service_start(c, CSV_QDEVICE, false);
 	if (verb && *lock >= 0 && !strcmp(verb, "stop-witness"))
 		return csv_service_check_qdevice(NULL) ? CSV_OK : csv_service_stop(c, CSV_QDEVICE);
+	if (verb && !strcmp(verb, "check-volume"))
+		return csv_open_iscsi_check(csv_json_text(message, "url"), why);
+	if (verb && *lock < 0 && !strcmp(verb, "add-volume"))
+		return csv_volume_receive(c, json_object_get(message, "volume"));
 	return csv_fail(why, CSV_PROTO, "install the same version of csvfs on all nodes",
 			"the request is not understood");
 }
@@ -90,7 +102,7 @@ enum csv_err csv_cmd_cluster_peer(struct csv_call *c)
 			err = csv_setup_load(&s, &c->why);
 		if (!err && s.kind == CSV_SETUP_MANAGED)
 			err = csv_setup_check_utf8(s.text, &c->why);
-		answer = err ? json_pack("{si ss}", "code", (int)err, "hint", c->why.hint) : describe(&s);
+		answer = err ? json_pack("{si ss}", "code", (int)err, "hint", c->why.hint) : describe(c, &s);
 		if (err)
 			csv_out_message(answer, "error", c->why.text);
 		putchar('\n'); /* ends a line that a login script has left open */

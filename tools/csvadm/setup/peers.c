@@ -17,20 +17,17 @@
 #define POLL_MS 100
 #define SHELL_NOT_FOUND 127
 #define SSH_FAILED 255
+/* With any PREFIX, mount(8)'s helper is a link to csvadm. Root's login shell need not be a POSIX shell. */
+#define RUN_PEER "sh -c 'exec \"$(command -v csvadm || readlink -e /sbin/mount.csvfs || echo csvadm)\" cluster peer'"
 
 /* ---- one session ---- */
 
 static enum csv_err start_ssh(struct csv_peer *peer, struct csv_why *why)
 {
-	const char *words[] = { "ssh",
-				"-T",
-				"-oConnectTimeout=20",
-				"-oServerAliveInterval=20",
-				"-lroot",
-				"--",
-				peer->host,
-				"csvadm cluster peer",
-				NULL };
+	const char *words[] = {
+		"ssh",	  "-T", "-oConnectTimeout=20", "-oServerAliveInterval=20", "-lroot", "--", peer->host,
+		RUN_PEER, NULL
+	};
 	enum csv_err err;
 	int pair[2];
 
@@ -67,9 +64,10 @@ static enum csv_err session_lost(struct csv_peer *peer, struct csv_why *why)
 	int code = end_ssh(peer);
 	char hint[160];
 
-	if (code != SSH_FAILED)
+	peer->reached = code != SSH_FAILED;
+	if (peer->reached)
 		return csv_fail(why, CSV_UNREACH, "install the same version of csvfs there", "%s %s", peer->host,
-				code == SHELL_NOT_FOUND ? "has no csvadm in root's PATH"
+				code == SHELL_NOT_FOUND ? "has neither csvadm in root's PATH nor /sbin/mount.csvfs"
 							: "did not answer csvadm cluster peer");
 	snprintf(hint, sizeof(hint), "make `ssh root@%.46s` work from this node", peer->host);
 	return csv_fail(why, CSV_UNREACH, hint, "cannot reach %s by ssh", peer->host);
@@ -94,9 +92,8 @@ const char *csv_peer_text(const struct csv_peer *peer, const char *key)
 }
 
 /* Every request is answered with the node's state or an error. */
-static enum csv_err request(struct csv_peer *peer, const char *verb, const char *text, struct csv_why *why)
+enum csv_err csv_peer_send(struct csv_peer *peer, json_t *message, struct csv_why *why)
 {
-	json_t *message = json_pack("{ss ss*}", "request", verb, "conf", text);
 	char *line = json_dumps(message, JSON_COMPACT);
 	int fd = fileno(peer->stream);
 	bool sent = line && send(fd, line, strlen(line), MSG_NOSIGNAL) == (ssize_t)strlen(line) &&
@@ -114,6 +111,11 @@ static enum csv_err request(struct csv_peer *peer, const char *verb, const char 
 		return CSV_OK;
 	return csv_fail(why, code > 0 && code < CSV_ERR_COUNT ? (enum csv_err)code : CSV_PROTO,
 			csv_peer_text(peer, "hint"), "on %.46s: %s", peer->host, csv_peer_text(peer, "error"));
+}
+
+static enum csv_err request(struct csv_peer *peer, const char *verb, const char *text, struct csv_why *why)
+{
+	return csv_peer_send(peer, json_pack("{ss ss*}", "request", verb, "conf", text), why);
 }
 
 static uint64_t number_of(const struct csv_peer *peer, const char *key)
@@ -200,6 +202,13 @@ static enum csv_err lock_local(struct csv_peers *p)
 	return csv_peers_consider(p, p->local.text, p->local.keys.corosync);
 }
 
+static bool is_online(struct csv_peers *p, const char *name)
+{
+	const struct csv_coro_node *node = csv_coroconf_find(&p->local.live.conf, name);
+
+	return node && p->local.live.member[node - p->local.live.conf.node];
+}
+
 static enum csv_err lock_remote(struct csv_peers *p, const struct csv_coro_node *node)
 {
 	struct csv_why *why = &p->call->why;
@@ -211,7 +220,7 @@ static enum csv_err lock_remote(struct csv_peers *p, const struct csv_coro_node 
 			peer = &p->peer[i];
 	if (!peer)
 		err = csv_peers_connect(p, node->address[0], &peer);
-	if (err == CSV_UNREACH)
+	if (err == CSV_UNREACH && !peer->reached && !is_online(p, node->name))
 		snprintf(why->hint + strlen(why->hint), sizeof(why->hint) - strlen(why->hint),
 			 ", or run csvadm cluster remove %s on a member if it is gone for good", node->name);
 	if (!err)

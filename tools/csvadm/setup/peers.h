@@ -21,6 +21,7 @@ struct csv_peer {
 	char host[CSV_CORO_ADDRESS_SIZE];
 	uint32_t id;
 	pid_t ssh;
+	bool reached;  /* ssh has logged in, although the session has failed */
 	FILE *stream;  /* ssh's standard input and output */
 	json_t *state; /* its last answer: see describe() in peer_serve.c */
 };
@@ -42,6 +43,8 @@ enum csv_err csv_peers_open(struct csv_call *c, struct csv_peers **peers);
 void csv_peers_close(struct csv_peers *p);
 /* Connects to a node and fetches its state, without a lock. */
 enum csv_err csv_peers_connect(struct csv_peers *p, const char *host, struct csv_peer **peer);
+/* Sends a request, and takes over the reference. The answer replaces peer->state. */
+enum csv_err csv_peer_send(struct csv_peer *peer, json_t *message, struct csv_why *why);
 /* A string of a node's state; never NULL. */
 const char *csv_peer_text(const struct csv_peer *peer, const char *key);
 /* Takes a configuration as the newest one, if it is. */

@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -21,9 +22,9 @@
 #define POLL_MS 100
 #define QDEVICE_DIR "/run/corosync-qdevice"
 
-static const char *const names[] = { [CSV_COROSYNC] = "corosync",
-				     [CSV_LOCKD] = "csvlockd",
-				     [CSV_QDEVICE] = "corosync-qdevice" };
+static const char *const names[] = {
+	[CSV_COROSYNC] = "corosync", [CSV_LOCKD] = "csvlockd", [CSV_QDEVICE] = "corosync-qdevice", [CSV_DLM] = "dlm"
+};
 
 bool csv_has_systemd(void)
 {
@@ -37,6 +38,42 @@ enum csv_err csv_service_check_qdevice(struct csv_why *why)
 	if (!csv_child_run((const char *[]){ names[CSV_QDEVICE], "-h", NULL }, &child, NULL))
 		return CSV_OK;
 	return csv_fail(why, CSV_NOENT, "install it on every node", "corosync-qdevice is not installed");
+}
+
+enum csv_err csv_service_check_package(const char *program, const char *package, struct csv_why *why)
+{
+	char hint[80], path[PATH_MAX];
+
+	for (const char *dir = getenv("PATH") ?: ""; *dir; dir += *dir == ':') {
+		int length = (int)strcspn(dir, ":");
+
+		snprintf(path, sizeof(path), "%.*s/%s", length, dir, program);
+		if (!access(path, X_OK))
+			return CSV_OK;
+		dir += length;
+	}
+	snprintf(hint, sizeof(hint), "run apt install %s on every node", package);
+	return csv_fail(why, CSV_NOENT, hint, "%s is not installed", package);
+}
+
+enum csv_err csv_service_check_module(const char *module, struct csv_why *why)
+{
+	char path[80];
+
+	snprintf(path, sizeof(path), "/sys/module/%s", module);
+	if (!access(path, F_OK) ||
+	    !csv_child_check((const char *[]){ "modprobe", "--dry-run", module, NULL }, "", NULL))
+		return CSV_OK;
+	return csv_fail(why, CSV_NOTSUP, "boot a kernel that has it, such as Debian's linux-image-amd64",
+			"the running kernel has no module %s", module);
+}
+
+bool csv_unit_is_enabled(const char *unit)
+{
+	struct csv_child child = { 0 };
+
+	return !csv_child_run((const char *[]){ "systemctl", "is-enabled", unit, NULL }, &child, NULL) &&
+	       !strcmp(child.last, "enabled");
 }
 
 static enum csv_err systemctl(struct csv_call *c, const char *verb, enum csv_service service)
@@ -150,7 +187,8 @@ enum csv_err csv_service_start(struct csv_call *c, enum csv_service service, boo
 	enum csv_err err;
 
 	if (csv_has_systemd()) {
-		err = systemctl(c, "enable", service);
+		/* Enabling reloads systemd several times, even if it changes nothing. */
+		err = csv_unit_is_enabled(names[service]) ? CSV_OK : systemctl(c, "enable", service);
 		return err ? err : systemctl(c, restart ? "restart" : "start", service);
 	}
 	err = restart ? stop_directly(c, service) : CSV_OK;
@@ -166,7 +204,7 @@ enum csv_err csv_service_stop(struct csv_call *c, enum csv_service service)
 		if (!err)
 			err = systemctl(c, "stop", service);
 	}
-	return err ? err : stop_directly(c, service);
+	return err || service == CSV_DLM ? err : stop_directly(c, service);
 }
 
 enum csv_err csv_services_wait(struct csv_call *c, const char *cluster, bool quorum)

@@ -10,14 +10,18 @@
 #include <unistd.h>
 
 #include "lib/base/files.h"
+#include "lib/base/try.h"
 #include "lib/host/mountfile.h"
+#include "lib/text/json.h"
 #include "tools/csvadm/cli/suggest.h"
 #include "tools/csvadm/csvadm.h"
 #include "tools/csvadm/node/child.h"
 #include "tools/csvadm/setup/etc.h"
 #include "tools/csvadm/setup/fstab.h"
 #include "tools/csvadm/setup/lun.h"
+#include "tools/csvadm/setup/open_iscsi.h"
 #include "tools/csvadm/setup/services.h"
+#include "tools/csvadm/setup/spread.h"
 #include "tools/csvadm/volume/mounts.h"
 #include "tools/csvadm/volume/volumes.h"
 
@@ -55,6 +59,8 @@ static enum csv_err run_command(struct csv_call *c, const char *const words[])
 struct addition {
 	struct csv_fstab_entry entry, old; /* old.line is NULL if the directory has no entry yet */
 	const char *options;		   /* from the command line, or NULL */
+	bool open_iscsi, local, yes;
+	const char *chap_text; /* from another node, or NULL */
 	struct csv_super sb;
 	char *fstab;
 	bool mounted;
@@ -205,24 +211,92 @@ static enum csv_err add(struct csv_call *c, struct addition *a, const char *lun,
 	return err;
 }
 
-enum csv_err csv_cmd_volume_add(struct csv_call *c)
+/* If the volume is new to this node, a failure undoes the login too. */
+static enum csv_err log_in_and_add(struct csv_call *c, struct addition *a, const char *url, const char *dir)
 {
-	struct addition a = { .options = csv_value(c, "--options") };
+	char real[PATH_MAX], disk[PATH_MAX];
+	struct csv_ledger l;
+	enum csv_err err = csv_ledger_open(c, &l);
+	bool known = false;
+
+	l.yes = a->yes;
+	if (!err)
+		err = make_directory(c, dir, real);
+	if (!err) {
+		known = json_is_true(json_object_get(csv_json_find(l.volumes, "dir", real), "added"));
+		err = csv_open_iscsi_attach(&l, url, real, a->chap_text, disk);
+	}
+	if (!err)
+		err = add(c, a, disk, real);
+	if (!err) {
+		json_object_set_new(l.volume, "added", json_true());
+		if (*a->sb.cluster && !csv_has_word(a->entry.options, "lock=local") && !a->local)
+			json_object_set_new(l.volume, "options", json_string(a->entry.options));
+		err = csv_ledger_save(&l);
+	} else if (l.volume && !known) {
+		struct csv_why why = c->why;
+
+		csv_why_init(&c->why);
+		if (csv_open_iscsi_detach(&l, l.volume))
+			csv_warning(c, "%s; run csvadm volume remove %s to undo the login", c->why.text, real);
+		c->why = why;
+	}
+	csv_ledger_close(&l);
+	return err;
+}
+
+static enum csv_err add_here(struct csv_call *c, struct addition *a, const char *lun, const char *dir)
+{
 	enum csv_err err;
 	int lock;
+
+	TRY(csv_etc_lock(&lock, &c->why));
+	err = a->open_iscsi ? log_in_and_add(c, a, lun, dir) : add(c, a, lun, dir);
+	close(lock);
+	free(a->fstab);
+	return err;
+}
+
+enum csv_err csv_volume_receive(struct csv_call *c, const json_t *volume)
+{
+	struct addition a = { .options = csv_json_string(volume, "options"),
+			      .open_iscsi = true,
+			      .chap_text = csv_json_string(volume, "chap"),
+			      .yes = json_is_true(json_object_get(volume, "yes")) };
+
+	return add_here(c, &a, csv_json_text(volume, "url"), csv_json_text(volume, "dir"));
+}
+
+/* No node holds its lock while it waits for another, so the command can run on several nodes at once. */
+static enum csv_err add_everywhere(struct csv_call *c, struct addition *a, const char *url, const char *dir)
+{
+	struct csv_peers *p;
+	enum csv_err err = csv_peers_open(c, &p);
+
+	if (!err)
+		err = csv_spread_check(p, url);
+	if (!err)
+		err = add_here(c, a, url, dir);
+	if (!err)
+		err = csv_spread_add(p, a->entry.dir, a->yes);
+	csv_peers_close(p);
+	return err;
+}
+
+enum csv_err csv_cmd_volume_add(struct csv_call *c)
+{
+	struct addition a = { .options = csv_value(c, "--options"),
+			      .open_iscsi = csv_flag(c, "--open-iscsi"),
+			      .local = csv_flag(c, "--local"),
+			      .yes = csv_flag(c, "--yes") };
 
 	if (a.options && csv_has_word(a.options, "foreground"))
 		return csv_usage(c, "the option foreground would block this command and the boot");
 	if (!*c->argv[2])
 		return csv_usage(c, "the directory's name is empty");
-	err = csv_etc_lock(&lock, &c->why);
-	if (err)
-		return err;
-	err = add(c, &a, c->argv[1], c->argv[2]);
-	close(lock);
-	free(a.fstab);
-	if (err)
-		return err;
+	if (a.open_iscsi)
+		TRY(csv_open_iscsi_check(c->argv[1], &c->why));
+	TRY((a.open_iscsi && !a.local ? add_everywhere : add_here)(c, &a, c->argv[1], c->argv[2]));
 	c->result = json_object();
 	csv_out_str(c->result, "volume", a.sb.name);
 	csv_out_str(c->result, "mount", a.entry.dir);
@@ -236,7 +310,7 @@ enum csv_err csv_cmd_volume_add(struct csv_call *c)
 struct removal {
 	const char *name; /* a directory, a LUN, or the name of a mounted volume */
 	char dir[PATH_MAX];
-	bool mounted;
+	bool mounted, unknown;
 };
 
 static void match_mount(void *arg, const struct csv_mountfile *f)
@@ -280,6 +354,7 @@ static enum csv_err remove_volume(struct csv_call *c, struct removal *r, const c
 			csv_fail(&c->why, CSV_NOENT, "give the volume's mount point",
 				 "%.150s is neither mounted nor a volume in " CSV_FSTAB, r->name);
 			csv_suggest(c, CSV_NAMES_VOLUME, r->name);
+			r->unknown = true;
 			return CSV_NOENT;
 		}
 		snprintf(r->dir, sizeof(r->dir), "%s", inside.dir);
@@ -300,6 +375,26 @@ static enum csv_err remove_volume(struct csv_call *c, struct removal *r, const c
 	return err;
 }
 
+/* A volume that only the ledger knows is left from an interrupted command, or its line was deleted by hand. */
+static enum csv_err remove_and_log_out(struct csv_call *c, struct removal *r, const char *fstab)
+{
+	struct csv_ledger l;
+	enum csv_err err = csv_ledger_open(c, &l);
+	json_t *volume = csv_json_find(l.volumes, "url", r->name);
+
+	if (volume)
+		r->name = csv_json_text(volume, "dir");
+	if (!err)
+		err = remove_volume(c, r, fstab);
+	volume = csv_json_find(l.volumes, "dir", r->dir);
+	if (volume && (!err || r->unknown)) {
+		csv_why_init(&c->why);
+		err = csv_open_iscsi_detach(&l, volume);
+	}
+	csv_ledger_close(&l);
+	return err;
+}
+
 enum csv_err csv_cmd_volume_remove(struct csv_call *c)
 {
 	struct removal r = { .name = c->argv[1] };
@@ -312,7 +407,7 @@ enum csv_err csv_cmd_volume_remove(struct csv_call *c)
 		return err;
 	err = csv_etc_read(CSV_FSTAB, &fstab, NULL, &c->why);
 	if (!err)
-		err = remove_volume(c, &r, fstab);
+		err = remove_and_log_out(c, &r, fstab);
 	close(lock);
 	free(fstab);
 	if (!err) {
