@@ -277,7 +277,8 @@ lab-demo: setup-lab
 # Machines with systemd install the package and follow docs/INSTALL.md.
 lab-install: setup-lab-install
 	@tests/install/run --release $(or $(RELEASE),bookworm) --lock $(or $(LOCK),cpg) --nodes $(or $(NODES),3) \
-		$(if $(LIBVIRT),--libvirt) $(if $(MAINTENANCE),--maintenance) $(if $(KEEP),--keep)
+		$(if $(LIBVIRT),--libvirt) $(if $(MAINTENANCE),--maintenance) $(if $(KEEP),--keep) \
+		$(if $(filter kernel,$(STACK)),--kernel)
 
 .PHONY: lab-maintenance
 lab-maintenance:

@@ -7,7 +7,7 @@ import guide
 from harness.instance import ROOT
 
 from . import checks, guest
-from .site import LUN, MOUNT, Host, Site
+from .site import MOUNT, Host, Site
 
 INSTALL = ROOT / "docs" / "INSTALL.md"
 ALONE_S = 30  # several times as long as a mount by hand waits for quorum
@@ -85,7 +85,7 @@ def reboot_cleanly(site: Site, node: Host, vms: str, lock: str) -> None:
     site.transcript.write(f"root@{node.name}:~# systemctl reboot")
     node.popen(["systemctl", "reboot"]).wait()  # the agent may be stopped before it answers
     node.wait_off()
-    slots = others[0].csvadm("volume", "info", LUN)["slots"]
+    slots = others[0].csvadm("volume", "info", others[0].csvadm("status")["volumes"][0]["lun"])["slots"]
     live = sorted(slot["node"] for slot in slots if slot["state"] != "clean")
     site.transcript.check(f"{node.name} has left its slot clean", live == [other.name for other in others], slots)
     site.power_on([node])

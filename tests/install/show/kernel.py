@@ -1,0 +1,153 @@
+# SPDX-License-Identifier: GPL-2.0-or-later
+"""The steps on the kernel's stack: cluster init --lock dlm and volume add --open-iscsi, with CHAP and two portals."""
+import dataclasses
+import re
+
+import guide
+from harness import wait_until
+from vm import bootsector
+
+from . import checks, steps
+from .site import IQN, MOUNT, PATIENCE_S, PORTAL, SECOND_PORTAL, Host, Site
+
+URL = f"'iscsi://{PORTAL},{SECOND_PORTAL}/{IQN}/1?chap=san'"
+SECRET, TARGET_SECRET = "a=long#secret", "another-long-secret"
+CHAP = f"user = hypervisors\nsecret = {SECRET}\ntarget_user = array\ntarget_secret = {TARGET_SECRET}\n"
+SPY = '#!/bin/sh\necho "$*" >>/root/iscsiadm.log\nexec /usr/sbin/iscsiadm "$@"\n'
+# All that volume add --open-iscsi may change. Multipath's list of WWIDs gets its comments at the first use.
+STORAGE = """cd /; find etc/iscsi/nodes var/lib/iscsi/nodes etc/multipath/conf.d etc/multipath.conf etc/csvfs/chap \
+    etc/fstab var/lib/csvfs/open-iscsi.json -type f 2>/dev/null | sort | xargs grep -v '^#' /dev/null
+    grep -s ^/ etc/multipath/wwids; ls -d sys/class/iscsi_session/* sys/block/dm-* 2>/dev/null; true"""
+CLUSTER = "cat /etc/corosync/corosync.conf /etc/dlm/dlm.conf /etc/csvfs/csvfs.conf 2>&1 || true"
+
+
+def put(node: Host, path: str, text: str, mode: str = "600") -> None:
+    node.run(["install", "-D", "-m", mode, "/dev/stdin", path], input=text)
+
+
+def refused(node: Host, command: str, *parts: str) -> None:
+    """The command fails with these words, and leaves the node as it was. It has no terminal on which to ask."""
+    before = node.ask(f"{CLUSTER}; {STORAGE}")
+    said = node.type(f"! {command} </dev/null")
+    after = node.ask(f"{CLUSTER}; {STORAGE}")
+    node.transcript.check(f"the error says: {', '.join(parts)}", all(part in said for part in parts), said)
+    node.transcript.check(f"{node.name} is unchanged", after == before, f"{before}\n-- and then --\n{after}")
+
+
+def require_chap(site: Site) -> None:
+    for user, secret, *outgoing in (("hypervisors", SECRET), ("array", TARGET_SECRET, "--outgoing")):
+        site.target.tgtadm(["--op", "new", "--mode", "account", "--user", user, "--password", secret])
+        site.target.admin("bind", "account", "--user", user, *outgoing)
+    put(site.node("n1"), "/etc/csvfs/chap/san", CHAP)
+
+
+def follow_guide(site: Site, nodes: list[str], first: str, last: str) -> None:
+    """The guide's blocks from the one with the text `first` to that with `last`, with CHAP in each URL."""
+    blocks = guide.blocks(steps.INSTALL, nodes, {"dlm"})
+    begin, end = (next(place for place, block in enumerate(blocks) if part in block.text) for part in (first, last))
+    steps.follow(site, [dataclasses.replace(block, text=re.sub(r"iscsi://\S+", r"'\g<0>?chap=san'", block.text))
+                        for block in blocks[begin:end + 1] if block.nodes])
+
+
+def install_packages(site: Site, lock: str) -> None:
+    """Install the packages. Without them, the options are refused"""
+    n1 = site.node("n1")
+    bootsector.rests = True
+    steps.upload(site)
+    site.at_once(site.nodes, lambda node: node.type("command -v csvadm || apt install -y ./csvfs_*.deb"))
+    refused(n1, "csvadm cluster init hv --lock dlm --address 10.0.2.1", "apt install dlm-controld")
+    refused(n1, f"csvadm volume add {URL} {MOUNT} --open-iscsi", "apt install open-iscsi")
+    follow_guide(site, ["n1", "n2"], "dlm-controld", "dlm-controld")
+    site.at_once(site.nodes, lambda node: put(node, "/usr/local/sbin/iscsiadm", SPY, "755"))
+
+
+def set_up(site: Site, lock: str) -> None:
+    """Follow docs/INSTALL.md for the kernel's stack on n1 and n2"""
+    require_chap(site)
+    follow_guide(site, ["n1", "n2"], "--lock dlm", "csvadm migrate")
+
+
+def join_later(site: Site, lock: str) -> None:
+    """n3 joins, and gets the DLM and the volume"""
+    n3 = site.node("n3")
+    refused(n3, "csvadm cluster join 10.0.2.1", "apt install dlm-controld")
+    follow_guide(site, ["n3"], "dlm-controld", "cluster join")
+
+
+def has_stack(node: Host) -> None:
+    checks.healthy(node, "dlm")
+    lun = node.csvadm("status")["volumes"][0]["lun"]
+    table = wait_until(f"both paths on {node.name}", lambda: re.fullmatch(
+        r".* multipath .* 8:\d+ .* 8:\d+ .*", node.ask(f"dmsetup table {lun}")), PATIENCE_S, every=2)[0]
+    node.transcript.check(f"{node.name} has two paths, and does not queue without one", "queue_if" not in table, table)
+    users = node.ask("cd /sys/class/iscsi_session && cat */username */username_in").split()
+    node.transcript.check("both sessions use mutual CHAP", users == ["hypervisors"] * 2 + ["array"] * 2, users)
+    calls = node.ask("cat /root/iscsiadm.log; journalctl -q")
+    node.transcript.check("no command line and no log has a secret",
+                          "--login" in calls and SECRET not in calls and TARGET_SECRET not in calls)
+    readable = node.ask(f"grep -rlF '{SECRET}' /etc /var/lib/csvfs /var/lib/iscsi | xargs stat -c %a | sort -u")
+    node.transcript.check("only root can read the files with the secret", readable == "600", readable)
+
+
+def inspect_stack(site: Site, lock: str) -> None:
+    """Check the DLM and the logins"""
+    steps.inspect(site, "dlm")
+    site.at_once(site.nodes, has_stack)
+    n2 = site.node("n2")
+    n2.type("csvadm doctor")
+    before = n2.ask(f"{CLUSTER}; {STORAGE}; pgrep -x dlm_controld")
+    n2.type(f"csvadm cluster init --lock dlm && csvadm volume add {URL} {MOUNT} --open-iscsi")
+    site.transcript.check("both commands can be run again",
+                          n2.ask(f"{CLUSTER}; {STORAGE}; pgrep -x dlm_controld") == before)
+
+
+def reboot_stack(site: Site, lock: str) -> None:
+    """Reboot n2 while web1 runs there"""
+    steps.reboot(site, "dlm")
+    has_stack(site.node("n2"))
+
+
+def leave(site: Site, lock: str) -> None:
+    """n3 removes the volume and leaves"""
+    n1, _, n3 = site.nodes
+    before = checks.recoveries(n1)
+    n3.type(f"csvadm volume remove {MOUNT} && csvadm cluster leave")
+    left = n3.ask(STORAGE)
+    site.transcript.check("nothing of the login is left", left == "etc/fstab:/dev/vda / ext4 defaults 0 0", left)
+    dlm = n3.ask("cat /etc/dlm/dlm.conf 2>/dev/null; systemctl is-active dlm; systemctl is-enabled dlm; true").split()
+    site.transcript.check("the DLM is off", dlm == ["inactive", "disabled"], dlm)
+    n1.type(f"echo left >{MOUNT}/note && sync {MOUNT}/note")
+    site.transcript.check("no node had to recover it", checks.recoveries(n1) == before)
+
+
+def keep_own_settings(site: Site, lock: str) -> None:
+    """n3 returns with settings of its administrator"""
+    n3 = site.node("n3")
+    join, add = "csvadm cluster join 10.0.2.1", f"csvadm volume add {URL} {MOUNT} --open-iscsi --local"
+    put(n3, "/etc/dlm/dlm.conf", "fence_all /usr/sbin/dlm_stonith\n", "644")
+    refused(n3, join, "fence_all /usr/sbin/dlm_stonith")
+    put(n3, "/etc/dlm/dlm.conf", "log_debug=1\n", "644")
+    put(n3, "/etc/csvfs/chap/san", CHAP.replace(SECRET, "a-wrong-secret"))
+    refused(n3, add, "has refused the login")
+    put(n3, "/etc/csvfs/chap/san", CHAP)
+    put(n3, "/etc/multipath.conf", "overrides {\n no_path_retry queue\n}\n", "644")
+    refused(n3, add, "/etc/multipath.conf", "--yes")
+    n3.type(f"iscsiadm -m node -T {IQN} -p {PORTAL},1 -o new")
+    refused(n3, add, "replacement_timeout", "--yes")
+    wwid = site.node("n1").ask("grep ^/ /etc/multipath/wwids").strip("/")
+    n3.type(f"multipath -a {wwid}")
+    own = n3.ask(STORAGE)
+    n3.type(f"{join} --yes")
+    has_stack(n3)
+    site.transcript.check("dlm.conf has kept its line", "log_debug=1" in n3.ask("cat /etc/dlm/dlm.conf"))
+    n3.type(f"csvadm volume remove {MOUNT}")
+    site.transcript.check("the administrator's settings are back", n3.ask(STORAGE) == own, n3.ask(STORAGE))
+    n3.type(f"multipath -w {wwid}")
+    n3.type(f"csvadm volume add 'iscsi://{SECOND_PORTAL}/{IQN}/1?chap=san' {MOUNT} --open-iscsi --local")
+    lun = n3.csvadm("status")["volumes"][0]["lun"]
+    timeout = n3.ask("cat /sys/class/iscsi_session/*/recovery_tmo")
+    site.transcript.check("one portal gives a plain disk with a timeout of 30 s", "/wwn-" in lun and timeout == "30",
+                          (lun, timeout))
+
+
+STEPS = [install_packages, set_up, join_later, inspect_stack, reboot_stack, leave, keep_own_settings]
