@@ -55,7 +55,7 @@ void block_parse(struct block_request *b, const struct ring_chain *chain, const 
 		*b = (struct block_request){ .op = BLOCK_MUTE };
 		return;
 	}
-	if (given < HEADER || room > UINT32_MAX) {
+	if (chain->has_gaps || given < HEADER || room > UINT32_MAX) {
 		refuse(b, VIRTIO_BLK_S_IOERR);
 		return;
 	}

@@ -428,8 +428,7 @@ static enum csv_err stop(struct queue *q)
 		q->stuck = CSV_STALE;
 	}
 	if (q->ring.broken)
-		csv_warn("a disk of %s has stopped until the guest resets it: %s", q->caller.handle->vm,
-			 q->ring.broken);
+		csv_warn("a queue of %s has stopped: %s", q->caller.handle->vm, q->ring.broken);
 	q->started = q->interrupted = q->sleeps = false;
 	return q->ring.broken ? CSV_PROTO : q->stopped ? CSV_OK : q->stuck ?: CSV_INTR;
 }
@@ -492,7 +491,7 @@ static enum csv_err connect_queue(struct queue *q, int process, const struct csv
 	int call;
 
 	TRY(borrow_memory(process, &q->disk, &q->guest));
-	TRY(ring_init(&q->ring, &q->guest, ring, q->disk.flags & CSV_QUEUE_EVENT_INDEX));
+	TRY(ring_init(&q->ring, &q->guest, ring, q->disk.flags));
 	TRY(borrow_eventfd(process, ring->call, &call));
 	TRY(interrupt_open(call, &q->call));
 	TRY(borrow_eventfd(process, ring->kick, &q->event[KICK]));

@@ -26,7 +26,7 @@ static size_t used_bytes(unsigned size)
 	return sizeof(struct vring_used) + size * sizeof(struct vring_used_elem) + sizeof(uint16_t);
 }
 
-enum csv_err ring_init(struct ring *r, const struct guest *g, const struct csv_queue_ring *ask, bool event_index)
+enum csv_err ring_init(struct ring *r, const struct guest *g, const struct csv_queue_ring *ask, uint32_t flags)
 {
 	size_t size = ask->size;
 
@@ -39,7 +39,8 @@ enum csv_err ring_init(struct ring *r, const struct guest *g, const struct csv_q
 		.used = guest_find_whole(g, ask->used, used_bytes(ask->size), 4),
 		.size = (uint16_t)size,
 		.abandoned = (uint16_t)ask->abandoned,
-		.event_index = event_index,
+		.event_index = flags & CSV_QUEUE_EVENT_INDEX,
+		.is_partial = flags & CSV_QUEUE_PARTIAL,
 	};
 	return r->descriptors && r->available && r->used ? CSV_OK : CSV_INVAL;
 }
@@ -125,6 +126,10 @@ static bool add_buffer(struct ring *r, struct ring_chain *chain, const struct vr
 
 		len = d->len - done;
 		at = guest_find(r->guest, d->addr + done, &len);
+		if (!at && r->is_partial && d->flags & VRING_DESC_F_NEXT) {
+			chain->has_gaps = true;
+			break;
+		}
 		if (!at)
 			return fail(r, "a buffer lies outside the guest's memory");
 		if (chain->count == RING_SEGMENTS_MAX)
@@ -142,6 +147,7 @@ static bool follow(struct ring *r, uint16_t head, struct ring_chain *chain)
 	bool indirect = false;
 
 	chain->readable = chain->count = 0;
+	chain->has_gaps = false;
 	for (unsigned steps = 0; steps <= RING_SEGMENTS_MAX; steps++) {
 		struct vring_desc d;
 

@@ -25,8 +25,8 @@ struct ring {
 	struct vring_avail *available;
 	struct vring_used *used;
 	uint16_t size, abandoned;
-	bool event_index;
-	bool armed; /* the guest has been asked to notify */
+	bool event_index, is_partial; /* CSV_QUEUE_EVENT_INDEX and CSV_QUEUE_PARTIAL */
+	bool armed;		      /* the guest has been asked to notify */
 	struct ring_record *record;
 	uint64_t order;
 	_Atomic uint16_t next;		    /* available index */
@@ -38,15 +38,17 @@ struct ring {
 /* The buffers of one request: first those that the device reads, and then those that it writes. */
 struct ring_chain {
 	int readable, count;
+	bool has_gaps; /* a buffer other than the last lies outside the regions, and is left out */
 	struct iovec iov[RING_SEGMENTS_MAX];
 };
 
 /* INVAL: it does not lie in the guest's memory, or its size is not allowed.  It changes nothing there. */
-enum csv_err ring_init(struct ring *r, const struct guest *g, const struct csv_queue_ring *ask, bool event_index);
+enum csv_err ring_init(struct ring *r, const struct guest *g, const struct csv_queue_ring *ask, uint32_t flags);
 /* Makes the record of a ring that has no request in flight. */
 void ring_clear_record(const struct ring *r, struct ring_record *record);
 void ring_start(struct ring *r, struct ring_record *record);
-/* Puts the requests in flight back into the available ring, for whoever serves it next.  The record is then obsolete. */
+/* Puts the requests in flight back into the available ring, for whoever serves it next.  The record is then obsolete.
+ */
 void ring_stop(struct ring *r);
 
 /* Any thread. */

@@ -246,7 +246,8 @@ void op_ioctl_queue(fuse_req_t req, struct csv_handle *h, const void *in, size_t
 	if (is_disk)
 		csv_handle_with(h, freq_mount(req)->handles) {
 			h->direct = true;
-			h->has_table |= ask->nregions && ask->flags & (CSV_QUEUE_TABLE | CSV_QUEUE_HUGE);
+			h->has_table |=
+			    ask->nregions && ask->flags & (CSV_QUEUE_TABLE | CSV_QUEUE_HUGE | CSV_QUEUE_PARTIAL);
 		}
 	if (ask->nregions)
 		serve(req, h, ask);

@@ -16,11 +16,12 @@
 #define CSV_QUEUE_WRITE_THROUGH 2u /* it sends no flushes, so each write is durable when it completes */
 #define CSV_QUEUE_DISCARDS 4u	   /* it may free the file's space */
 /* Release 0.3.0 refuses the rest with EINVAL. */
-#define CSV_QUEUE_TABLE 8u	   /* region[0] holds `nregions` times struct csv_queue_region */
-#define CSV_QUEUE_NO_WAIT 16u	   /* the call ends if a request has to wait for a full or failed volume */
-#define CSV_QUEUE_SET 32u	   /* the call serves several rings; see struct csv_queue_ring */
-#define CSV_QUEUE_HUGE 64u	   /* some of the memory has huge pages */
-#define CSV_QUEUE_FLAGS 127u
+#define CSV_QUEUE_TABLE 8u     /* region[0] holds `nregions` times struct csv_queue_region */
+#define CSV_QUEUE_NO_WAIT 16u  /* the call ends if a request has to wait for a full or failed volume */
+#define CSV_QUEUE_SET 32u      /* the call serves several rings; see struct csv_queue_ring */
+#define CSV_QUEUE_HUGE 64u     /* some of the memory has huge pages */
+#define CSV_QUEUE_PARTIAL 128u /* the guest has more memory; a request with data there gets an I/O error */
+#define CSV_QUEUE_FLAGS 255u
 
 /* A part of a memory file (memfd_create(2)) that is sealed against shrinking. */
 struct csv_queue_region {
@@ -47,7 +48,7 @@ struct csv_ioctl_queue {
 	uint64_t descriptors, available, used; /* the parts of a split ring */
 	uint64_t capacity;		       /* in bytes */
 	int32_t kick, call;		       /* eventfds to and from csvfs */
-	int32_t stop;			       /* an eventfd, or for a set also an epoll; the call returns when it is readable */
+	int32_t stop; /* an eventfd, or for a set also an epoll; the call returns when it is readable */
 	uint32_t flags;
 	char serial[20];
 	uint32_t nregions;
@@ -60,8 +61,8 @@ static_assert(sizeof(struct csv_ioctl_queue) == 368, "same on both sides");
  * For root, on a file that is open for writing.  It serves the queue until `stop` or a signal (EINTR), also across a
  * crash or a reload of csvfs.  The ring then has no request in flight.  That also holds when CSV_QUEUE_NO_WAIT ends the
  * call, with ENOSPC for a full volume and EROFS for a failed one, and when the host cannot supply a page of the guest's
- * memory (EFAULT).  After any other error, the requests that the guest has made available must be abandoned.  EPROTO: the
- * guest has broken the ring.
+ * memory (EFAULT).  It holds as well for EPROTO: the next request breaks the ring's rules, or lies outside the regions.
+ * After any other error, the requests that the guest has made available must be abandoned.
  *
  * With nregions 0, it only notes that the file is a direct disk.  Until the file is closed, the mount then cannot be
  * reloaded into a release without this ioctl, even while no queue runs.  That call returns those of `flags` that

@@ -55,7 +55,7 @@ static void run(const uint8_t *data, size_t len)
 		fuzz_take(&in, g.region[i].at, REGION);
 	/* The second round is a successor's, and the third follows a stop. */
 	for (unsigned round = 0; round < 3; round++) {
-		CSV_ASSERT(ring_init(&ring, &g, &place, disk.flags & CSV_QUEUE_EVENT_INDEX) == CSV_OK);
+		CSV_ASSERT(ring_init(&ring, &g, &place, disk.flags) == CSV_OK);
 		if (round != 1)
 			ring_clear_record(&ring, &record);
 		ring_start(&ring, &record);

@@ -65,17 +65,40 @@ def test_a_request_waits_while_qemu_splits_a_region(mnt):
 
 
 # Safety rules: D1
-def test_memory_that_qemu_maps_privately_is_never_stored(mnt):
-    """Its file has other data than the guest sees."""
+@pytest.mark.parametrize("is_told", [True, False])
+def test_a_request_for_private_memory_waits_until_that_is_shared(mnt, is_told):
+    """Its file has other data than the guest sees. QEMU 7.2 passes that file, and QEMU 10 does not."""
     with (Frontend(make_disks(mnt)[0]) as guest, memory_file(PAGE) as file,
           mmap.mmap(file.fileno(), PAGE, mmap.MAP_PRIVATE) as private):
         private[:] = b"b" * PAGE
-        guest.add_region(MEMORY, PAGE, file, mapped_at=ctypes.addressof(ctypes.c_char.from_buffer(private)))
+        if is_told:
+            guest.add_region(MEMORY, PAGE, file, mapped_at=ctypes.addressof(ctypes.c_char.from_buffer(private)))
         assert guest.write(0, b"a" * PAGE) == OK
         guest.offer(1, WRITE, 0, [(MEMORY, PAGE)])
         assert select.select([guest.process.stderr], [], [], 30)[0]
         assert "memory that csvfs cannot share" in guest.process.stderr.readline() and not guest.has_answer()
         assert os.pread(guest.image.fileno(), PAGE, 0) == b"a" * PAGE
+        base = guest.stop()
+        file.write(private)
+        private.close()
+        guest.add_region(MEMORY, PAGE, file)
+        guest.start_ring(base)
+        assert guest.answer() == (1, OK) and guest.read(0, PAGE) == b"b" * PAGE
+
+
+# Safety rules: D1
+def test_a_request_for_memory_in_a_file_fails_alone(kept, tmp_path):
+    (tmp_path / "pmem").write_bytes(b"b" * PAGE)
+    with Frontend(make_disks(kept.mnt)[0]) as guest, open(tmp_path / "pmem", "r+b") as file:
+        guest.add_region(MEMORY, PAGE, file)
+        for disturb in (lambda: None, kept.crash):
+            disturb()
+            assert guest.write(0, b"a" * 2 * PAGE) == OK
+            for kind in (WRITE, READ):
+                assert guest.request(kind, 0, [(MEMORY, PAGE), (DATA + PAGE * 2, PAGE)]) == IOERR
+            assert guest.read(0, 2 * PAGE) == b"a" * 2 * PAGE
+    assert (tmp_path / "pmem").read_bytes() == b"b" * PAGE
+    kept.umount()
 
 
 def test_pages_that_a_migration_only_reads_are_given_back(mnt):

@@ -19,7 +19,9 @@ struct queue {
 	uint64_t descriptors, used, available; /* QEMU's addresses */
 	uint16_t base;			       /* the next available index */
 	int kick, call;
-	bool failed;
+	/* Both last until QEMU starts the ring again. */
+	bool failed; /* its requests are abandoned */
+	bool waits;  /* its next request, or the ring itself, may lie in private memory */
 };
 
 struct disk {

@@ -60,7 +60,7 @@ void memory_add(struct memory *m, const struct qemu_region *is, int fd, pid_t qe
 {
 	struct statfs fs;
 	bool is_memory = csv_descriptor_is(fd, CSV_DESCRIPTOR_MEMFD) && fstatfs(fd, &fs) == 0;
-	struct region new = { *is, fd, is_memory && fs.f_bsize != getpagesize() };
+	struct region new = { *is, fd, is_memory && fs.f_bsize != getpagesize(), !is_memory };
 
 	memory_remove(m, is->address);
 	if (m->count == CSV_QUEUE_TABLE_MAX)
@@ -89,20 +89,50 @@ void memory_clear(struct memory *m)
 		descriptor_replace(&m->region[--m->count].fd, -1);
 }
 
-bool memory_has_unshared(const struct memory *m)
+/* From 8.2 on, QEMU does not mention private memory, so only its mappings show it. */
+bool memory_has_private(const struct memory *m, pid_t qemu)
 {
+	static const char memfd[] = "/memfd:";
+	struct qemu_mapping mapping;
+
 	for (unsigned i = 0; i < m->count; i++)
-		if (m->region[i].fd < 0)
+		if (m->region[i].fd < 0 && !m->region[i].is_file)
+			return true;
+	csv_line_each(l, "/proc/%d/maps", (int)qemu)
+		if (mapping_parse(l.text, &mapping) && !mapping.is_shared &&
+		    !strncmp(mapping.name, memfd, strlen(memfd)))
 			return true;
 	return false;
 }
 
-static const struct region *region_of(const struct memory *m, uint64_t at)
+bool memory_has_file(const struct memory *m)
+{
+	for (unsigned i = 0; i < m->count; i++)
+		if (m->region[i].is_file)
+			return true;
+	return false;
+}
+
+static const struct region *find_region(const struct memory *m, uint64_t at)
 {
 	for (unsigned i = 0; i < m->count; i++)
 		if (m->region[i].fd >= 0 && at - m->region[i].is.mapped_at < m->region[i].is.size)
 			return &m->region[i];
-	give_up("a ring lies outside the guest's shared memory");
+	return NULL;
+}
+
+bool memory_reaches(const struct memory *m, uint64_t ring)
+{
+	return find_region(m, ring);
+}
+
+static const struct region *region_of(const struct memory *m, uint64_t at)
+{
+	const struct region *r = find_region(m, at);
+
+	if (!r)
+		give_up("a ring lies outside the guest's shared memory");
+	return r;
 }
 
 uint64_t memory_guest_address(const struct memory *m, uint64_t ring)

@@ -17,8 +17,8 @@ struct qemu_region {
 
 struct region {
 	struct qemu_region is;
-	int fd; /* -1: csvfs cannot use the region, and a request for it stops its queue */
-	bool has_huge_pages;
+	int fd; /* -1: csvfs cannot use the region */
+	bool has_huge_pages, is_file;
 };
 
 /* Zero is a guest without memory. */
@@ -45,9 +45,14 @@ int sealed_file(const void *bytes, size_t size);
 void memory_add(struct memory *m, const struct qemu_region *is, int fd, pid_t qemu, uint32_t knows);
 void memory_remove(struct memory *m, uint64_t address);
 void memory_clear(struct memory *m);
-bool memory_has_unshared(const struct memory *m);
+/* Memory that csvfs cannot use here, but can after a migration or a restore. */
+bool memory_has_private(const struct memory *m, pid_t qemu);
+/* Memory in an ordinary file, such as virtio-pmem, which csvfs can never use. */
+bool memory_has_file(const struct memory *m);
 
-/* These two take an address of QEMU, and end the process if csvfs cannot reach it. */
+/* `ring` is an address of QEMU. */
+bool memory_reaches(const struct memory *m, uint64_t ring);
+/* These two end the process if csvfs cannot reach the ring. */
 uint64_t memory_guest_address(const struct memory *m, uint64_t ring);
 uint16_t memory_ring_index(const struct memory *m, uint64_t ring);
 

@@ -247,7 +247,7 @@ static void set_ring_base(struct disk *d, struct message *m)
 	struct queue *q = queue_of(d, m, 0);
 
 	q->base = (uint16_t)m->ring.number;
-	q->failed = false;
+	q->failed = q->waits = false;
 	for (unsigned i = 0; i < d->nqueues; i++)
 		if (d->queue[i].failed)
 			return;

@@ -55,13 +55,37 @@ static void fail(struct running *r, unsigned count, int error)
 		r[i].queue->failed = true;
 	if (error != EPROTO)
 		trouble_report(TROUBLE_PAUSES, "%s has stopped: %s; %s", d->name, reason(error), advice(error));
-	else if (memory_has_unshared(&d->memory))
-		trouble_report(TROUBLE_PAUSES,
-			       "%s has stopped: the guest uses memory that csvfs cannot share; restart the VM without "
-			       "the memory that was added",
-			       d->name);
 	else
 		trouble_report(0, "%s has stopped: the guest has broken a queue; reboot the guest", d->name);
+}
+
+/* The requests stay in the ring.  libvirt's hook shares the memory of the next QEMU, whose disk then serves them (D1).
+ */
+static void wait_for_memory(const struct disk *d, struct queue *q)
+{
+	q->waits = true;
+	trouble_report(
+	    TROUBLE_PAUSES | TROUBLE_PASSES,
+	    "%s waits, because the guest uses memory that csvfs cannot share; migrate the domain, or save and "
+	    "restore it, and then resume the guest",
+	    d->name);
+}
+
+/* csvfs cannot tell a broken ring from a request for memory that it has not got.  Returns whether to call it again. */
+static bool handle_broken(struct running *r, struct csv_ioctl_queue *ask)
+{
+	const struct disk *d = r->d;
+
+	if (memory_has_private(&d->memory, d->qemu)) {
+		wait_for_memory(d, r->queue);
+	} else if (memory_has_file(&d->memory) && d->knows & CSV_QUEUE_PARTIAL & ~ask->flags) {
+		fprintf(stderr, "vm-launch: %s fails the guest's requests for memory that lies in a file\n", d->name);
+		ask->flags |= CSV_QUEUE_PARTIAL;
+		return true;
+	} else {
+		fail(r, 1, EPROTO);
+	}
+	return false;
 }
 
 static void report_stuck(const struct disk *d, int error)
@@ -104,11 +128,12 @@ static enum outcome call(struct running *r, unsigned count, struct csv_ioctl_que
 			ask.flags &= ~CSV_QUEUE_NO_WAIT;
 			continue;
 		}
-		if (error)
+		if (error == EPROTO) /* only a call for one ring says that */
+			broken = 1;
+		else if (error)
 			fail(r, count, error);
-		else if (broken)
-			fail(&r[broken - 1], 1, EPROTO);
-		return STOPPED;
+		if (broken <= 0 || !handle_broken(&r[broken - 1], &ask))
+			return STOPPED;
 	}
 }
 
@@ -172,7 +197,7 @@ static void serve_by_threads(struct running *r, unsigned count, struct csv_ioctl
 
 static bool can_run(const struct queue *q)
 {
-	return q->kick >= 0 && !q->failed;
+	return q->kick >= 0 && !q->failed && !q->waits;
 }
 
 /* QEMU starts the rings of a guest that reboots during a migration before it sends the log. */
@@ -236,8 +261,17 @@ static enum outcome serve(struct disk *d)
 	return outcome;
 }
 
+static bool is_reachable(const struct memory *m, const struct queue *q)
+{
+	return memory_reaches(m, q->descriptors) && memory_reaches(m, q->available) && memory_reaches(m, q->used);
+}
+
 void queues_serve(struct disk *d)
 {
+	for (struct queue *q = d->queue; q < d->queue + d->nqueues; q++)
+		if (can_run(q) && !d->memory_changes && !is_reachable(&d->memory, q) &&
+		    memory_has_private(&d->memory, d->qemu))
+			wait_for_memory(d, q);
 	while (queues_can_run(d) && serve(d) != STARVED && !has_event(d, 0))
 		;
 	has_event(d, -1);

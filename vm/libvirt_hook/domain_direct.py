@@ -3,6 +3,7 @@
 import contextlib
 import fcntl
 import os
+import re
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -46,6 +47,16 @@ def memory_fault(xml: ElementTree.Element, with_modules: bool = True) -> str | N
     return next((f"a direct disk cannot use the domain's memory, because some of it {fault}. All of it needs"
                  f" <source type='memfd'/> and <access mode='shared'/> in <memoryBacking>"
                  for fault, applies in faults.items() if applies), None)
+
+
+def share_modules(text: bytes, xml: ElementTree.Element) -> bytes:
+    """The XML that libvirt is to use for a guest that arrives, or nothing if `text` is right.
+
+    Nobody can refuse a private module that is plugged into a running domain. The guest cannot tell it from a shared
+    one, so its next QEMU gets that. An edit of libvirt's text keeps the prefixes of other programs' metadata.
+    """
+    shared = re.sub(rb"(?m)^(    <memory model='(?:dimm|virtio-mem)' access=)'private'", rb"\1'shared'", text)
+    return shared if shared != text and domain.direct_leases(xml) else b""
 
 
 def check(xml: ElementTree.Element) -> list[tuple[str, File, ElementTree.Element]]:
@@ -107,8 +118,7 @@ def claim(address: str, vm: str, node: Node) -> IO[str]:
 def start(vm: str, xml: ElementTree.Element, node: Node, is_restore: bool) -> None:
     """Before libvirt starts QEMU, which by default uses a queue for each processor.
 
-    Nobody can refuse a module that is plugged into a running domain, or the save of that domain. To refuse its restore
-    would lose the guest. So it runs as it did before, and a request for that memory stops the disk (D1).
+    A restored guest may have memory in a file, which was plugged in while it ran. To refuse that would lose the guest.
     """
     disks = check(xml)
     if disks and (fault := memory_fault(xml, with_modules=not is_restore)):

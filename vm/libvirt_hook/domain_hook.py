@@ -20,6 +20,7 @@ csv.so makes two more calls. They get the path of a file in place of the XML.
   plug begin        A disk is about to be hot-plugged. It is refused if it is out of date, or a VHDX without its view.
   detach end        A file has left a running domain. The marks catch up, and the domain gets a watcher if it has none.
 
+The first two may print a changed XML, which shares all memory with the domain's direct disks.
 A refusal goes to standard error, which libvirt shows to the user.
 """
 import contextlib
@@ -44,7 +45,9 @@ NO_CLUSTER = 5  # exit code: no csvlockd, or not in a cluster; the lock manager 
 def run(name: str, operation: str, node: Node) -> int:
     """Reads the domain's XML or a path from standard input, and returns the hook's exit status."""
     if operation not in ("plug", "detach"):
-        xml = ElementTree.parse(sys.stdin.buffer).getroot()
+        xml = ElementTree.fromstring(text := sys.stdin.buffer.read())
+        if operation in ("migrate", "restore"):
+            sys.stdout.buffer.write(domain_direct.share_modules(text, xml))
     elif (status := domain_watch.read_status(name)) is not None:
         xml = status
     else:

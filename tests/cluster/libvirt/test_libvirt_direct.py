@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A libvirt domain whose only disk is a direct one."""
 import concurrent.futures
+import contextlib
 import re
 import socket
 
@@ -24,6 +25,7 @@ pytestmark = pytest.mark.qemu
 SLOTS = ("<maxMemory slots='16' unit='GiB'>4</maxMemory>"
          "<cpu><numa><cell id='0' cpus='0' memory='32' unit='MiB'/></numa></cpu>")
 DIMM = "<memory model='dimm'><target><size unit='MiB'>2</size><node>0</node></target></memory>"
+PRIVATE_DIMM = DIMM.replace("'dimm'", "'dimm' access='private'")
 
 
 @pytest.fixture
@@ -131,49 +133,93 @@ def test_a_suspended_guest_moves_although_its_disk_closes_late(hosts, web1):  # 
     web1.goes_on()
 
 
-def test_linux_sees_its_disks_grow(hosts, web1, place):  # noqa: F811
-    def says(text):
-        wait_until(f"the guest to say {text}", lambda: text in web1.log.read_text(), linux.BOOT_DEADLINE_S)
+def says(web1, text):
+    wait_until(f"the guest to say {text}", lambda: text in web1.log.read_text(), linux.BOOT_DEADLINE_S)
 
-    n1, n2 = (host.node for host in hosts)
-    disks = [make_disk(n1, f"{place}/grows", kind, 64 << 20) for kind in ("raw", "vhdx")]
-    n1.run(["cp", paths.KERNEL, paths.INITRD, place])
-    text = with_direct_disks(domain_xml("web1", [], web1.log), "web1", vda=disks[0], vdb=disks[1])
-    text = text.replace("'MiB'>32<", "'MiB'>256<").replace("<vcpu>1<", "<vcpu current='1'>2<")
+
+def does_more_rounds(web1):
+    rounds = web1.log.read_text().count("\nR ")
+    wait_until("more rounds", lambda: web1.log.read_text().count("\nR ") > rounds + 2, linux.BOOT_DEADLINE_S)
+    assert "\nE " not in web1.log.read_text()
+
+
+def linux_xml(node, web1, place, kinds, words=""):
+    """A guest that exercises one direct disk of each kind. Returns the XML and the disks."""
+    disks = [make_disk(node, f"{place}/linux", kind, 64 << 20) for kind in kinds]
+    node.run(["cp", paths.KERNEL, paths.INITRD, place])
+    text = with_direct_disks(domain_xml("web1", [], web1.log), "web1", **dict(zip(("vda", "vdb"), disks)))
+    text = text.replace("'MiB'>32<", "'MiB'>256<")
     text = text.replace("</os>", f"<kernel>{place}/{paths.KERNEL.name}</kernel><initrd>{place}/{paths.INITRD.name}"
-                                 f"</initrd><cmdline>{linux.append_line()} csv.exercise=1</cmdline></os>")
-    web1.xml.write_text(re.sub("<serial .*", "<serial type='unix'><source mode='bind' path='/run/web1.serial'/>"
-                                             f"<log file='{web1.log}'/></serial>", text))
-    hosts[0].virsh("create", web1.xml)
-    says("HELLO")
+                                 f"</initrd><cmdline>{linux.append_line()} csv.exercise=1 {words}</cmdline></os>")
+    return re.sub("<serial .*", "<serial type='unix'><source mode='bind' path='/run/web1.serial'/>"
+                                f"<log file='{web1.log}' append='on'/></serial>", text), disks
+
+
+@contextlib.contextmanager
+def greeted(node, web1):
+    says(web1, "HELLO")
     with socket.socket(socket.AF_UNIX) as serial:
-        serial.connect(str(n1.path("/run/web1.serial")))
+        serial.connect(str(node.path("/run/web1.serial")))
         serial.sendall(b"FROM 0\n")
-        says("READY")
+        yield
+
+
+@pytest.mark.parametrize("zone", ["online_movable", "online_kernel"])
+def test_linux_outlives_its_use_of_a_private_dimm(hosts, web1, place, tmp_path, zone):  # noqa: F811
+    """Movable memory gets the buffers of programs. The kernel's memory also gets the rings."""
+    n1, n2 = hosts
+    text, _ = linux_xml(n1.node, web1, place, ["raw"], f"memhp_default_state={zone}")
+    web1.xml.write_text(text.replace("</features>", "</features>" + SLOTS.replace("'32'", "'256'")))
+    (tmp_path / "dimm.xml").write_text(PRIVATE_DIMM.replace(">2<", ">128<"))
+    n1.virsh("define", web1.xml)
+    n1.virsh("start", "web1", "--paused")
+    n1.virsh("attach-device", "web1", tmp_path / "dimm.xml", "--live")
+    n1.virsh("resume", "web1")
+    with greeted(n1.node, web1) if zone == "online_movable" else contextlib.nullcontext():
+        wait_until("the pause", lambda: n1.state("web1") == "paused", linux.BOOT_DEADLINE_S)
+    assert "memory that csvfs cannot share" in run(n1.node, 0, "vm", "show", "web1").stderr
+    if zone == "online_movable":
+        n1.virsh("resume", "web1")
+        wait_until("the next pause", lambda: n1.state("web1") == "paused")
+        n1.virsh("managedsave", "web1")
+        n1.virsh("start", "web1")
+        n1.virsh("resume", "web1")
+    else:
+        n1.migrate("web1", n2)
+        n2.virsh("resume", "web1")
+        with greeted(n2.node, web1):
+            says(web1, "READY")
+    does_more_rounds(web1)
+
+
+def test_linux_sees_its_disks_grow(hosts, web1, place):  # noqa: F811
+    n1, n2 = (host.node for host in hosts)
+    text, disks = linux_xml(n1, web1, place, ["raw", "vhdx"])
+    web1.xml.write_text(text.replace("<vcpu>1<", "<vcpu current='1'>2<"))
+    hosts[0].virsh("create", web1.xml)
+    with greeted(n1, web1):
+        says(web1, "READY")
     assert "for a direct disk" in refused(n2, BUSY, "vhd", "resize", disks[0], "--size", "96M")
     for number, size in enumerate((96 << 20, 128 << 20)):
         assert adm(n1, "vhd", "resize", container(disks[number]), "--size", str(size))["virtual_size"] == size
-        says(f"SIZE {number} {size}")
-    rounds = web1.log.read_text().count("\nR ")
-    wait_until("more rounds", lambda: web1.log.read_text().count("\nR ") > rounds + 2)
-    assert "\nE " not in web1.log.read_text()
+        says(web1, f"SIZE {number} {size}")
+    does_more_rounds(web1)
     hosts[0].virsh("suspend", "web1")
     adm(n1, "vhd", "resize", disks[0], "--size", "112M")
     hosts[0].migrate("web1", hosts[1])
     hosts[1].virsh("resume", "web1")
-    says(f"SIZE 0 {112 << 20}")
+    says(web1, f"SIZE 0 {112 << 20}")
 
 
 def test_mistakes_backups_and_saved_memory(hosts, web1, place, tmp_path):  # noqa: F811
     host, node = hosts[0], hosts[0].node
     csvadm(node, "vhd", "create", f"{place}/a.vhdx", "--size", "8M", "--type", "dynamic")
-    private = DIMM.replace("'dimm'", "'dimm' access='private'")
     for old, new, text in ((">csvfs</lockspace>", ">other</lockspace>", "no <lease> names"),
                            ("/run/csvfs/direct", "/run", "a short name in /run/csvfs/direct"),
                            ("disk0.raw", "none.raw", "does not exist"),
                            (str(web1.disk), "/etc/passwd", "cannot be a direct disk"),
                            ("<source type='memfd'/>", "", "is not in a memfd"),
-                           ("</devices>", f"{private}</devices>{SLOTS}", "is private"),
+                           ("</devices>", f"{PRIVATE_DIMM}</devices>{SLOTS}", "is private"),
                            ("disk0.raw", "a.vhdx", "Append @raw")):
         web1.xml.write_text(web1.text.replace(old, new))
         assert text in host.virsh("create", web1.xml, check=False).stderr
@@ -188,7 +234,7 @@ def test_mistakes_backups_and_saved_memory(hosts, web1, place, tmp_path):  # noq
     host.virsh("create", f"{VMS}/web2/web2.xml")
     assert adm(node, "vhd", "info", f"{VMS}/web2/web2-disk0.raw")["lease"]["vm"] == "web2"
     # libvirt asks nobody before it plugs memory in, or saves it.
-    (tmp_path / "dimm.xml").write_text(private)
+    (tmp_path / "dimm.xml").write_text(PRIVATE_DIMM)
     host.virsh("attach-device", "web1", tmp_path / "dimm.xml", "--live")
     wait_until("the warning", lambda: "is private" in node.path("/run/csvfs/vm/web1.err").read_text())
     host.virsh("managedsave", "web1")
