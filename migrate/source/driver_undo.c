@@ -135,7 +135,7 @@ static bool resume(struct drive *d, struct csv_why *why)
 	return true;
 }
 
-/* The child has none of the caller's pipes, locks and signal handlers, so nobody waits for it. */
+/* The child has none of the caller's pipes and locks, so nobody waits for it.  SIGTERM ends it. */
 [[noreturn]] static void resume_when_qemu_answers(struct drive *d)
 {
 	unsigned monitor = (unsigned)csv_qmp_fd(d->q);

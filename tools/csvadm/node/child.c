@@ -104,19 +104,34 @@ enum csv_err csv_child_run(const char *const argv[], struct csv_child *child, st
 		   : CSV_OK;
 }
 
-enum csv_err csv_child_json(const char *const argv[], int errors, json_t **printed, struct csv_why *why)
+/* The caller frees *text, which is NULL after an error.  *status is that of waitpid(2). */
+static enum csv_err capture(const char *const argv[], int errors, char **text, int *status, struct csv_why *why)
 {
-	int output = memfd_create("output", MFD_CLOEXEC), status = 0;
+	int output = memfd_create("output", MFD_CLOEXEC);
 	enum csv_err err;
+	off_t size;
 	pid_t pid;
 
-	*printed = NULL;
+	*text = NULL;
+	*status = 0;
 	if (output < 0)
 		return csv_fail(why, CSV_IO, "", "cannot run %s: %s", basename(argv[0]), strerror(errno));
 	err = csv_child_start(argv, (const int[]){ CSV_CHILD_NULL, output, errors }, &pid, why);
-	if (!err && TEMP_FAILURE_RETRY(waitpid(pid, &status, 0)) == pid && !lseek(output, 0, SEEK_SET))
-		*printed = json_loadfd(output, 0, NULL);
+	if (!err && TEMP_FAILURE_RETRY(waitpid(pid, status, 0)) == pid && (size = lseek(output, 0, SEEK_END)) >= 0 &&
+	    (*text = calloc(1, (size_t)size + 1)) && pread(output, *text, (size_t)size, 0) < 0)
+		**text = 0;
 	close(output);
+	return err;
+}
+
+enum csv_err csv_child_json(const char *const argv[], int errors, json_t **printed, struct csv_why *why)
+{
+	char *text;
+	int status;
+	enum csv_err err = capture(argv, errors, &text, &status, why);
+
+	*printed = text ? json_loads(text, 0, NULL) : NULL;
+	free(text);
 	if (!*printed && WIFSIGNALED(status))
 		return csv_fail(why, CSV_IO, "", "%s was interrupted by SIG%s", basename(argv[0]),
 				sigabbrev_np(WTERMSIG(status)) ?: "RT");
@@ -125,18 +140,10 @@ enum csv_err csv_child_json(const char *const argv[], int errors, json_t **print
 
 char *csv_child_output(const char *const argv[])
 {
-	int output = memfd_create("output", MFD_CLOEXEC);
-	char *text = NULL;
-	off_t size;
-	pid_t pid;
+	char *text;
+	int status;
 
-	if (output < 0)
-		return NULL;
-	if (!csv_child_start(argv, (const int[]){ CSV_CHILD_NULL, output, CSV_CHILD_NULL }, &pid, NULL) &&
-	    TEMP_FAILURE_RETRY(waitpid(pid, NULL, 0)) == pid && (size = lseek(output, 0, SEEK_END)) >= 0 &&
-	    (text = calloc(1, (size_t)size + 1)) && pread(output, text, (size_t)size, 0) < 0)
-		*text = 0;
-	close(output);
+	capture(argv, CSV_CHILD_NULL, &text, &status, NULL);
 	return text;
 }
 
