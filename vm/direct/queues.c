@@ -63,12 +63,14 @@ static void fail(struct running *r, unsigned count, int error)
  */
 static void wait_for_memory(const struct disk *d, struct queue *q)
 {
+	/* libvirt 9.0 saves a domain with virtio-pmem, and cannot restore it. */
+	const char *or_save = memory_has_file(&d->memory) ? "" : " or virsh managedsave and start";
+
 	q->waits = true;
-	trouble_report(
-	    TROUBLE_PAUSES | TROUBLE_PASSES,
-	    "%s waits, because the guest uses memory that csvfs cannot share; migrate the domain, or save and "
-	    "restore it, and then resume the guest",
-	    d->name);
+	trouble_report(TROUBLE_PAUSES | TROUBLE_PASSES,
+		       "%s waits, because the guest uses memory that csvfs cannot share; run virsh migrate%s, and then "
+		       "resume the guest",
+		       d->name, or_save);
 }
 
 /* csvfs cannot tell a broken ring from a request for memory that it has not got.  Returns whether to call it again. */

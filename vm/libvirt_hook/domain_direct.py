@@ -39,13 +39,16 @@ def memory_fault(xml: ElementTree.Element, with_modules: bool = True) -> str | N
         return access == "shared" if access else xml.find("memoryBacking/access[@mode='shared']") is not None
 
     cells, modules = xml.findall("cpu/numa/cell"), xml.findall("devices/memory") if with_modules else []
+    backing = "All of it needs <source type='memfd'/> and <access mode='shared'/> in <memoryBacking>"
     faults = {
-        "is not in a memfd": xml.find("memoryBacking/source[@type='memfd']") is None,
-        "is private": not all(map(is_shared, [*([cell.get("memAccess") for cell in cells] or [None]),
-                                              *(module.get("access") for module in modules)])),
-        "lies in a file": any(module.get("model") not in ("dimm", "virtio-mem") for module in modules)}
-    return next((f"a direct disk cannot use the domain's memory, because some of it {fault}. All of it needs"
-                 f" <source type='memfd'/> and <access mode='shared'/> in <memoryBacking>"
+        f"is not in a memfd. {backing}": xml.find("memoryBacking/source[@type='memfd']") is None,
+        f"is private. {backing}, and no <cell> may have memAccess='private'":
+            not all(map(is_shared, [cell.get("memAccess") for cell in cells] or [None])),
+        "is private. Give each <memory> device access='shared'":
+            not all(is_shared(module.get("access")) for module in modules),
+        "lies in a file. Use only <memory> devices of the models dimm and virtio-mem":
+            any(module.get("model") not in ("dimm", "virtio-mem") for module in modules)}
+    return next((f"a direct disk cannot use the domain's memory, because some of it {fault}"
                  for fault, applies in faults.items() if applies), None)
 
 
@@ -115,13 +118,14 @@ def claim(address: str, vm: str, node: Node) -> IO[str]:
         return file
 
 
-def start(vm: str, xml: ElementTree.Element, node: Node, is_restore: bool) -> None:
+def start(vm: str, xml: ElementTree.Element, node: Node, has_run: bool) -> None:
     """Before libvirt starts QEMU, which by default uses a queue for each processor.
 
-    A restored guest may have memory in a file, which was plugged in while it ran. To refuse that would lose the guest.
+    A guest that is restored or migrated may have memory in a file, which was plugged in while it ran. It goes on as
+    before, because a refusal could leave no way to keep it.
     """
     disks = check(xml)
-    if disks and (fault := memory_fault(xml, with_modules=not is_restore)):
+    if disks and (fault := memory_fault(xml, with_modules=not has_run)):
         raise LaunchError(fault)
     for address, file, disk in disks:
         SOCKETS.mkdir(parents=True, exist_ok=True)

@@ -116,7 +116,7 @@ def run(name: str, operation: str, node: Node) -> int:
         domain_disks.check_views(xml, node)
         domain_direct.finish(vm, xml, node)
         helpers.finish(vm, node)
-        domain_direct.start(vm, xml, node, is_restore())
+        domain_direct.start(vm, xml, node, is_restore() or arriving.exists())
     elif operation == "plug":
         path = os.fsdecode(sys.stdin.buffer.read())
         if disk := find(path):

@@ -120,7 +120,7 @@ def warn_of_memory(name: str, xml: ElementTree.Element, errors: Path) -> bool:
     """Returns whether there was a reason. libvirt calls no hook before it plugs memory in."""
     fault = domain_direct.memory_fault(xml) if domain.direct_leases(xml) else None
     if fault:
-        warning = f"csvfs: {name!a}: {fault}. Unplug what was added; see DIRECT.md"
+        warning = f"csvfs: {name!a}: {fault}. The guest can be paused or get I/O errors; see DIRECT.md"
         syslog.syslog(syslog.LOG_WARNING, warning)
         with contextlib.suppress(OSError), errors.open("a") as file:
             print(warning, file=file)

@@ -26,6 +26,8 @@ SLOTS = ("<maxMemory slots='16' unit='GiB'>4</maxMemory>"
          "<cpu><numa><cell id='0' cpus='0' memory='32' unit='MiB'/></numa></cpu>")
 DIMM = "<memory model='dimm'><target><size unit='MiB'>2</size><node>0</node></target></memory>"
 PRIVATE_DIMM = DIMM.replace("'dimm'", "'dimm' access='private'")
+PMEM = ("<memory model='virtio-pmem' access='shared'><source><path>/run/pmem</path></source>"
+        "<target><size unit='MiB'>2</size></target></memory>")
 
 
 @pytest.fixture
@@ -219,7 +221,7 @@ def test_mistakes_backups_and_saved_memory(hosts, web1, place, tmp_path):  # noq
                            ("disk0.raw", "none.raw", "does not exist"),
                            (str(web1.disk), "/etc/passwd", "cannot be a direct disk"),
                            ("<source type='memfd'/>", "", "is not in a memfd"),
-                           ("</devices>", f"{PRIVATE_DIMM}</devices>{SLOTS}", "is private"),
+                           ("</devices>", f"{PRIVATE_DIMM}</devices>{SLOTS}", "Give each <memory> device"),
                            ("disk0.raw", "a.vhdx", "Append @raw")):
         web1.xml.write_text(web1.text.replace(old, new))
         assert text in host.virsh("create", web1.xml, check=False).stderr
@@ -239,6 +241,15 @@ def test_mistakes_backups_and_saved_memory(hosts, web1, place, tmp_path):  # noq
     wait_until("the warning", lambda: "is private" in node.path("/run/csvfs/vm/web1.err").read_text())
     host.virsh("managedsave", "web1")
     host.virsh("start", "web1")
+    web1.goes_on()
+    assert "access='private'" not in host.virsh("dumpxml", "web1").stdout
+    # libvirt 9.0 itself fails this migration at its end.
+    for each in hosts:
+        each.node.run(["sh", "-c", "truncate -s 2M /run/pmem && chmod 666 /run/pmem"])
+    (tmp_path / "pmem.xml").write_text(PMEM)
+    host.virsh("attach-device", "web1", tmp_path / "pmem.xml", "--live")
+    done = host.migrate("web1", hosts[1], check=False)
+    assert not done.returncode or "virtio-pmem memory device info is not handled" in done.stderr
     web1.goes_on()
     assert "\nE" not in web1.log.read_text()
 

@@ -29,7 +29,7 @@ enum csv_guest_health csv_guest_judge(const char *vm, const char *manager, const
 	} halts[] = {
 		{ "paused", "is paused", CSV_GUEST_PAUSED, "unless that is meant," },
 		{ "io-error", "has paused after a disk error", CSV_GUEST_FAILED,
-		  "check the volume's state and free space with csvadm status, and then" },
+		  "remove the cause (csvadm status shows the volume's state and free space), and then" },
 		{ "internal-error", "has stopped after an error in QEMU or KVM", CSV_GUEST_FAILED, NULL },
 		{ "guest-panicked", "has crashed", CSV_GUEST_FAILED, NULL },
 		{ "watchdog", "has been stopped by its watchdog", CSV_GUEST_FAILED, NULL },
