@@ -415,15 +415,21 @@ lab-leases: setup-bench
 	@tests/bench/leases --lab
 
 # The main job: a VM's disk moves between nodes, live and after a node's death.
+ifeq ($(STACK),kernel)
+demo: setup-lab-install
+	@tests/install/run --demo $(if $(KEEP),--keep)
+else
 demo: setup-demo
+	@$(if $(STACK),$(error STACK can only be kernel))
 	@$(MAKE) -j$(JOBS) --no-print-directory all $(BUILD)/bin/lun-witness
 	@tests/demo/run
+endif
 
 lio-demo:
 	@$(MAKE) --no-print-directory demo TARGET=lio
 
 demo-stop:
-	@tests/demo/stop
+	@$(if $(filter kernel,$(STACK)),tests/install/run --demo --down,tests/demo/stop)
 
 help::
 	@echo "make check        install what is missing, build with warnings as errors, test every safety rule"
@@ -434,6 +440,7 @@ help::
 	@echo "make soak-crowd   many small guests on 8 nodes, with drains, reloads and deaths: GUESTS=200 DURATION=1800 SEED=n"
 	@echo "make reseed       the random tests with new seeds, ROUNDS=10 times; SEED=n repeats a round"
 	@echo "make demo         a running VM's disk moves between three nodes on this machine; KEEP=1 leaves them up"
+	@echo "                  STACK=kernel plays it in emulated machines, on the kernel's DLM and open-iscsi"
 	@echo "make demo-stop    remove every trace of the demo"
 	@echo "make cluster      bring up a cluster on this machine (NODES=3 LUN_SIZE=8G); TARGET=lio uses LIO, as it does for demo and soak"
 	@echo "make cluster-stop take it down"

@@ -16,7 +16,8 @@ migrates as an ordinary user under AppArmor, takes a snapshot, is saved and rest
 Debian 13 that scenario can fail at the reboot, because libvirtd 11.3 can crash in `virEventThreadStop` if it is stopped
 just as a guest is killed.
 
-With `STACK=kernel`, the nodes set up the DLM and open-iscsi instead (kernel.py).
+With three nodes and `LOCK=cpg`, the nodes then leave the cluster and set up the kernel's stack (kernel.py).
+`STACK=kernel` runs only that part. `make demo STACK=kernel` uses the same nodes (demo.py).
 
 With `MAINTENANCE=1`, each package of the nodes is restarted and installed again under writing guests instead
 (maintenance.py).

@@ -21,13 +21,14 @@ def mounts_by_itself(node: Host) -> None:
     node.transcript.write(f"ok: {node.name} has mounted {MOUNT} by itself")
 
 
-def wait_online(node: Host) -> None:
-    def states() -> list[str]:
-        said = node.run(["csvadm", "--json", "status"], check=False).stdout
-        return [volume["state"] for volume in json.loads(said or "{}").get("volumes", [])]
+def states(node: Host) -> list[str]:
+    said = node.run(["csvadm", "--json", "status"], check=False).stdout
+    return [volume["state"] for volume in json.loads(said or "{}").get("volumes", [])]
 
-    wait_until(f"the volume to be online on {node.name}", lambda: states() == ["online"], PATIENCE_S, every=3,
-               dead=lambda: {"fenced", "failed"} & set(states()) and node.ask("csvadm status || true"))
+
+def wait_online(node: Host) -> None:
+    wait_until(f"the volume to be online on {node.name}", lambda: states(node) == ["online"], PATIENCE_S, every=3,
+               dead=lambda: {"fenced", "failed"} & set(states(node)) and node.ask("csvadm status || true"))
 
 
 def healthy(node: Host, lock: str) -> None:

@@ -5,9 +5,10 @@ import re
 
 import guide
 from harness import wait_until
+from harness.instance import ROOT
 from vm import bootsector
 
-from . import checks, steps
+from . import checks, guest, steps
 from .site import IQN, MOUNT, PATIENCE_S, PORTAL, SECOND_PORTAL, Host, Site
 
 URL = f"'iscsi://{PORTAL},{SECOND_PORTAL}/{IQN}/1?chap=san'"
@@ -32,6 +33,15 @@ def refused(node: Host, command: str, *parts: str) -> None:
     after = node.ask(f"{CLUSTER}; {STORAGE}")
     node.transcript.check(f"the error says: {', '.join(parts)}", all(part in said for part in parts), said)
     node.transcript.check(f"{node.name} is unchanged", after == before, f"{before}\n-- and then --\n{after}")
+
+
+def take_apart(site: Site, lock: str) -> None:
+    """Take all nodes out of the cluster, and empty the LUN"""
+    for node in reversed(site.nodes):
+        node.type(f"csvadm volume remove {MOUNT} && csvadm cluster leave && rm -f /var/log/csvfs/vm/*")
+    site.target.stop()
+    site.target.erase(1)
+    site.target.start()
 
 
 def require_chap(site: Site) -> None:
@@ -150,4 +160,36 @@ def keep_own_settings(site: Site, lock: str) -> None:
                           (lun, timeout))
 
 
-STEPS = [install_packages, set_up, join_later, inspect_stack, reboot_stack, leave, keep_own_settings]
+def restart_by_pacemaker(site: Site, lock: str) -> None:
+    """Follow docs/HA.md, and cut the power of the VM's node"""
+    n1, *others = site.nodes
+    install, enable = guide.blocks(ROOT / "docs" / "HA.md", [node.name for node in site.nodes], set())[:2]
+    steps.follow(site, [install])
+    wait_until("Pacemaker to see all nodes", lambda: "Online: [ n1 n2 n3 ]" in n1.ask("crm_mon -1 || true"),
+               PATIENCE_S, every=5)
+    # A guest would take most of an emulated processor, and Pacemaker slows down on a busy node.
+    steps.follow(site, [enable])
+    n1.type("rm -f /var/log/csvfs/vm/web1.log && csvadm vm start web1")
+    guest.check_writes(n1, "web1")
+    boots = [boots_on(node) for node in others]
+    n1.type(f"echo flushed >{MOUNT}/note && sync {MOUNT}/note")
+    n1.kill()
+    site.transcript.write("n1 is off.")
+    heir = wait_until("Pacemaker to restart web1",
+                      lambda: next((node for node, old in zip(others, boots) if boots_on(node) > old), None),
+                      PATIENCE_S, every=5)
+    wait_until("web1 to write", lambda: "\nR 20 " in guest.serial_log(heir, "web1").rpartition("BOOT")[2], PATIENCE_S,
+               every=2)
+    site.transcript.check(f"web1 writes on {heir.name}, which reads what n1 had flushed",
+                          heir.ask(f"cat {MOUNT}/note") == "flushed")
+    history = heir.type("stonith_admin --history n1")
+    site.transcript.check("Pacemaker has fenced n1", re.search("succe|was able", history), history)
+    site.at_once(others, lambda node: checks.healthy(node, "dlm"))
+
+
+def boots_on(node: Host) -> int:
+    return node.ask("cat /var/log/csvfs/vm/web1.log 2>/dev/null || true").count("BOOT")
+
+
+STEPS = [install_packages, set_up, join_later, inspect_stack, reboot_stack, leave, keep_own_settings,
+         restart_by_pacemaker]

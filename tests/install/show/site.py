@@ -110,6 +110,9 @@ class Site(Cluster):
     def create_links(self, node: Host) -> None:
         taps.create(self.instance, node.name)
 
+    def plug(self, box: str, net: str, up: bool) -> None:
+        taps.set_link(self.instance, box, net, up)
+
     def build(self) -> None:
         super().build()
         fabric.batch(self.instance.netns(fabric.TARGET),
