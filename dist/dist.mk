@@ -32,7 +32,8 @@ install: all
 	install -d -m 700 $(SITE)/chap
 	tools/setup/put 755 $(TOP)/sbin $(BINS) $(LAUNCHER)
 	for package in $(VM_PACKAGES); do tools/setup/put 644 $(TOP)/lib/csvfs/$$package vm/$$package/*.py || exit; done
-	tools/setup/put 755 $(TOP)/lib/csvfs dist/wait-lockspaces dist/wait-mounts dist/keep-iscsi dist/apparmor-include dist/udev-id
+	tools/setup/put 755 $(TOP)/lib/csvfs dist/wait-lockspaces dist/wait-mounts dist/keep-iscsi dist/iscsi-login \
+		dist/apparmor-include dist/udev-id
 	install -D -m 644 dist/csvfs.sysctl $(SYSCTL)
 	install -D -m 644 dist/csvfs.rules $(UDEV_RULES)
 	sed -i 's|@PREFIX@|$(PREFIX)|' $(UDEV_RULES)

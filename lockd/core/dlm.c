@@ -32,7 +32,8 @@ bool csv_engine_decide(struct csv_space *sp, enum csv_lock_engine wants, bool ca
 	*why = "the other nodes have it mounted with another lock engine: mount with lock=auto";
 	if (wants != CSV_ENGINE_AUTO)
 		return false;
-	*why = "the other nodes have it mounted with lock=dlm, and this node's DLM cannot be used: see csvlockd's log";
+	*why = "the other nodes have it mounted with lock=dlm, and this node's DLM cannot be used: see csvlockd's log, "
+	       "or run csvadm cluster init --lock dlm";
 	return sp->engine != CSV_ENGINE_DLM || can_dlm;
 }
 

@@ -97,6 +97,29 @@ def test_wait_for_the_mounts(tmp_path, for_quorum, pending, slept):
     assert (len(clock.read_text()), "not mounted" in done.stdout) == (slept, slept < pending)
 
 
+def test_a_portal_that_was_down_at_boot_gets_its_session(tmp_path):
+    """The second portal of iqn.a answers the third login. Its third is manual, and iqn.b has no session."""
+    calls = tmp_path / "calls"
+    calls.touch()
+    iscsiadm = f"""case "$*" in
+        "-m session") echo "tcp: [1] 192.0.2.1:3260,1 iqn.a (non-flash)" ;;
+        "-m node") printf '%s\\n' "192.0.2.1:3260,1 iqn.a" "[2001:db8::2]:3260,-1 iqn.a" "192.0.2.3:3260,1 iqn.a" \\
+                                  "192.0.2.1:3260,1 iqn.b" ;;
+        *192.0.2.1:3260\\ --login) echo "$4 $6" >>{calls}; exit 15 ;;
+        *--login) echo "$4 $6" >>{calls}; [ $(grep -c db8 {calls}) = 3 ] || exit 8 ;;
+        *192.0.2.3*) echo "node.startup = manual" ;;
+        *) echo "node.startup = automatic" ;;
+    esac"""
+    for name, text in {"sleep": "", "iscsiadm": iscsiadm, "systemctl": f'echo "$2" >>{calls}'}.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
+        (tmp_path / name).chmod(0o755)
+    subprocess.run([ROOT / "dist/iscsi-login", calls], check=True, timeout=30,
+                   env={"PATH": f"{tmp_path}:/usr/bin:/bin"})
+    *logins, asked, repair = calls.read_text().splitlines()
+    assert sorted(logins) == ["iqn.a 192.0.2.1:3260", *["iqn.a [2001:db8::2]:3260"] * 3]
+    assert (asked, repair) == ("is-failed", "start")
+
+
 def test_mount_waits_without_a_limit(units):
     for mount, limit in [("csv-vol1", "infinity"), (ODD, "infinity"), ("csv-needed", "15min"), ("csv-own", "7min")]:
         assert {("Wants", "csvlockd.service"), ("Environment", "CSV_MOUNT_WAIT=forever"),

@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The steps on the kernel's stack: cluster init --lock dlm and volume add --open-iscsi, with CHAP and two portals."""
 import dataclasses
+import json
 import re
 
 import guide
@@ -12,7 +13,7 @@ from . import checks, guest, steps
 from .site import IQN, MOUNT, PATIENCE_S, PORTAL, SECOND_PORTAL, Host, Site
 
 URL = f"'iscsi://{PORTAL},{SECOND_PORTAL}/{IQN}/1?chap=san'"
-SECRET, TARGET_SECRET = "a=long#secret", "another-long-secret"
+OLD_SECRET, SECRET, TARGET_SECRET = "the-first-secret", "a=long#secret", "another-long-secret"
 CHAP = f"user = hypervisors\nsecret = {SECRET}\ntarget_user = array\ntarget_secret = {TARGET_SECRET}\n"
 SPY = '#!/bin/sh\necho "$*" >>/root/iscsiadm.log\nexec /usr/sbin/iscsiadm "$@"\n'
 # All that volume add --open-iscsi may change. Multipath's list of WWIDs gets its comments at the first use.
@@ -45,10 +46,10 @@ def take_apart(site: Site, lock: str) -> None:
 
 
 def require_chap(site: Site) -> None:
-    for user, secret, *outgoing in (("hypervisors", SECRET), ("array", TARGET_SECRET, "--outgoing")):
+    for user, secret, *outgoing in (("hypervisors", OLD_SECRET), ("array", TARGET_SECRET, "--outgoing")):
         site.target.tgtadm(["--op", "new", "--mode", "account", "--user", user, "--password", secret])
         site.target.admin("bind", "account", "--user", user, *outgoing)
-    put(site.node("n1"), "/etc/csvfs/chap/san", CHAP)
+    put(site.node("n1"), "/etc/csvfs/chap/san", CHAP.replace(SECRET, OLD_SECRET))
 
 
 def follow_guide(site: Site, nodes: list[str], first: str, last: str) -> None:
@@ -84,6 +85,27 @@ def join_later(site: Site, lock: str) -> None:
     follow_guide(site, ["n3"], "dlm-controld", "cluster join")
 
 
+def faults_of(node: Host) -> list[str]:
+    """What csvadm doctor says against the logins."""
+    findings = json.loads(node.run(["csvadm", "--json", "doctor"], check=False, timeout=PATIENCE_S).stdout)["findings"]
+    return [finding["check"] for finding in findings if finding["check"] in ("iscsi-record", "iscsi-session")]
+
+
+def change_secret(site: Site, lock: str) -> None:
+    """Change the CHAP secret as docs/DISKS.md says. The next reboot shows whether that has worked"""
+    n1, n2, _ = site.nodes
+    site.target.admin("unbind", "account", "--user", "hypervisors")
+    site.target.tgtadm(["--op", "delete", "--mode", "account", "--user", "hypervisors"])
+    site.target.tgtadm(["--op", "new", "--mode", "account", "--user", "hypervisors", "--password", SECRET])
+    site.target.admin("bind", "account", "--user", "hypervisors")
+    site.at_once(site.nodes, lambda node: put(node, "/etc/csvfs/chap/san", CHAP))
+    site.transcript.check("doctor finds both old records", faults_of(n2) == ["iscsi-record"] * 2)
+    said = n1.type(f"echo y | script -qec \"csvadm volume add {URL} {MOUNT} --open-iscsi --local\" /dev/null")
+    site.transcript.check("one question covers both portals", said.count("Continue?") == 1, said)
+    n1.type(f"csvadm volume add {URL} {MOUNT} --open-iscsi --yes")
+    site.transcript.check("doctor is content", not faults_of(n2))
+
+
 def has_stack(node: Host) -> None:
     checks.healthy(node, "dlm")
     lun = node.csvadm("status")["volumes"][0]["lun"]
@@ -115,6 +137,25 @@ def reboot_stack(site: Site, lock: str) -> None:
     """Reboot n2 while web1 runs there"""
     steps.reboot(site, "dlm")
     has_stack(site.node("n2"))
+
+
+def boot_without_portal(site: Site, lock: str) -> None:
+    """Reboot n3 while the first portal does not answer logins"""
+    n3 = site.node("n3")
+    site.target.run(["nft", "-f", "-"], input="table inet silent { chain in { type filter hook input priority 0;"
+                    f" ip daddr {PORTAL} tcp flags syn drop; }}; }}\n")
+    try:
+        n3.popen(["systemctl", "reboot"]).wait()
+        n3.wait_off()
+        site.power_on([n3])
+        checks.mounts_by_itself(n3)
+        n3.type("journalctl -b -o short-monotonic -u open-iscsi -u csv-vol1.mount _PID=1 | cat")
+        site.transcript.check("doctor finds the missing session", faults_of(n3) == ["iscsi-session"])
+    finally:
+        site.target.run(["nft", "delete", "table", "inet", "silent"])
+    wait_until("open-iscsi.service to recover", lambda: n3.ask("systemctl is-active open-iscsi || true") == "active",
+               PATIENCE_S, every=3)
+    has_stack(n3)
 
 
 def leave(site: Site, lock: str) -> None:
@@ -187,9 +228,24 @@ def restart_by_pacemaker(site: Site, lock: str) -> None:
     site.at_once(others, lambda node: checks.healthy(node, "dlm"))
 
 
+def remove_dead_node(site: Site, lock: str) -> None:
+    """Remove n1, and switch the others to lock=cpg"""
+    _, n2, n3 = site.nodes
+    n2.type("csvadm vm ha disable web1 && csvadm vm stop web1 --force")
+    site.at_once([n2, n3], lambda node: node.type("systemctl disable --now pacemaker"))
+    n2.type(f"csvadm cluster remove n1 && echo removed >{MOUNT}/note")
+    site.at_once([n2, n3], lambda node: checks.healthy(node, "dlm"))
+    refused(n2, "csvadm cluster init --lock cpg", "unmount each volume")
+    for command in (f"umount {MOUNT}", "csvadm cluster init --lock cpg", f"mount {MOUNT}"):
+        for node in (n2, n3):
+            node.type(command)
+    site.at_once([n2, n3], lambda node: checks.healthy(node, "cpg"))
+    site.transcript.check("n3 reads what n2 has written", n3.ask(f"cat {MOUNT}/note") == "removed")
+
+
 def boots_on(node: Host) -> int:
     return node.ask("cat /var/log/csvfs/vm/web1.log 2>/dev/null || true").count("BOOT")
 
 
-STEPS = [install_packages, set_up, join_later, inspect_stack, reboot_stack, leave, keep_own_settings,
-         restart_by_pacemaker]
+STEPS = [install_packages, set_up, join_later, change_secret, inspect_stack, reboot_stack, boot_without_portal,
+         leave, keep_own_settings, restart_by_pacemaker, remove_dead_node]

@@ -162,6 +162,7 @@ static void examine(struct csv_doctor *d, char *const luns[], int count)
 	csv_doctor_cluster(d);
 	csv_doctor_proxmox(d);
 	d->area = "volume";
+	csv_doctor_logins(d);
 	csv_doctor_volumes(d);
 	csv_doctor_proxmox_storages(d);
 	for (int i = 0; i < count; i++)

@@ -13,17 +13,17 @@ enum csv_verdict { CSV_FINE, CSV_WARNING, CSV_ERROR };
 struct csv_doctor {
 	struct csv_call *call;
 	struct csv_setup setup;
-	json_t *status;   /* of csvadm status; NULL if csvlockd does not answer */
+	json_t *status; /* of csvadm status; NULL if csvlockd does not answer */
 	struct csv_why status_error;
-	json_t *dirs;     /* the set of mount points, filled by csv_doctor_volumes() */
+	json_t *dirs;	  /* the set of mount points, filled by csv_doctor_volumes() */
 	json_t *findings; /* the result */
 	const char *area; /* of the check that runs */
 	unsigned count[CSV_ERROR + 1];
 };
 
 /* `check` is a fixed word for scripts. `fix` is NULL only for CSV_FINE. */
-void csv_finding(struct csv_doctor *d, enum csv_verdict verdict, const char *check, const char *fix, const char *fmt, ...)
-	__attribute__((format(printf, 5, 6)));
+void csv_finding(struct csv_doctor *d, enum csv_verdict verdict, const char *check, const char *fix, const char *fmt,
+		 ...) __attribute__((format(printf, 5, 6)));
 /* A string of a JSON object; never NULL. */
 bool csv_doctor_in_path(const char *program);
 
@@ -39,6 +39,8 @@ void csv_doctor_volumes(struct csv_doctor *d);
 void csv_doctor_lun(struct csv_doctor *d, const char *lun, bool volume);
 /* The kernel's settings for a LUN, if it is a disk. */
 void csv_doctor_paths(struct csv_doctor *d, const char *lun);
+/* The sessions and records of the volumes that volume add --open-iscsi has set up. */
+void csv_doctor_logins(struct csv_doctor *d);
 /* The checkpoints that vm backup has left. It reads the volumes. */
 void csv_doctor_backups(struct csv_doctor *d);
 void csv_doctor_libvirt(struct csv_doctor *d);

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
-/* csvadm doctor: how long the kernel holds the I/O of a disk that has lost its paths. csvfs cannot redirect before
- * that. */
+/*
+ * csvadm doctor: the kernel's paths to a LUN, and how long it holds the I/O of a disk that has lost them. csvfs cannot
+ * redirect before that.
+ */
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -9,8 +11,10 @@
 
 #include "csv/timeouts.h"
 #include "lib/bdev/disk_session.h"
+#include "lib/text/json.h"
 #include "tools/csvadm/doctor/doctor.h"
 #include "tools/csvadm/node/child.h"
+#include "tools/csvadm/setup/open_iscsi.h"
 
 #define DMSETUP_MS 5000
 
@@ -52,4 +56,44 @@ void csv_doctor_paths(struct csv_doctor *d, const char *lun)
 		    "set node.session.timeo.replacement_timeout to 30 with iscsiadm, and log in again",
 		    "open-iscsi can hold the I/O of %s for %u s, so the volume may fail before it is redirected", lun,
 		    longest);
+}
+
+struct login {
+	struct csv_doctor *d;
+	const char *url, *dir;
+};
+
+static void check_portal(void *arg, const char *host, bool is_logged_in, bool has_accounts)
+{
+	const struct login *l = arg;
+	char fix[2 * PATH_MAX];
+
+	snprintf(fix, sizeof(fix), "run csvadm volume add '%s' '%s' --open-iscsi --local", l->url, l->dir);
+	if (!has_accounts)
+		csv_finding(l->d, CSV_ERROR, "iscsi-record", fix,
+			    "open-iscsi's record for %s is missing or differs from the CHAP file of %s", host, l->dir);
+	if (!is_logged_in)
+		csv_finding(l->d, CSV_WARNING, "iscsi-session",
+			    "check the storage network, and see journalctl -u iscsid",
+			    "%s has no working session with %s", l->dir, host);
+}
+
+void csv_doctor_logins(struct csv_doctor *d)
+{
+	struct csv_call call = *d->call;
+	struct csv_why *why = &call.why;
+	struct csv_ledger ledger;
+
+	csv_why_init(why);
+	if (csv_ledger_open(&call, &ledger))
+		csv_finding(d, CSV_ERROR, "iscsi-record", why->hint, "%s", why->text);
+	for (size_t i = 0; i < json_array_size(ledger.volumes); i++) {
+		const json_t *volume = json_array_get(ledger.volumes, i);
+		struct login l = { d, csv_json_text(volume, "url"), csv_json_text(volume, "dir") };
+
+		csv_why_init(why);
+		if (csv_open_iscsi_inspect(l.url, check_portal, &l, why))
+			csv_finding(d, CSV_ERROR, "iscsi-record", why->hint, "%s: %s", l.dir, why->text);
+	}
+	csv_ledger_close(&ledger);
 }

@@ -84,8 +84,10 @@ static enum csv_err check_lock(struct csv_call *c, const struct wish *w)
 		return csv_dlm_may_set_up(&c->why);
 	if (w->lock == LOCK_AS_IT_IS || !csv_dlm_is_set_up())
 		return CSV_OK;
-	TRY(csv_setup_refuse_mounts(c, "turn the DLM off", &c->why));
-	return csv_dlm_wait_unused(c);
+	if (!csv_setup_refuse_mounts(c, "", &c->why))
+		return csv_dlm_wait_unused(c);
+	snprintf(c->why.hint, sizeof(c->why.hint), "unmount each volume on all nodes before you turn the DLM off");
+	return CSV_BUSY;
 }
 
 static enum csv_err finish(struct csv_call *c, const struct wish *w, const struct csv_setup *old, const char *cluster,

@@ -47,6 +47,14 @@ static unsigned next_session(const struct csv_portal *p, unsigned after)
 	return next;
 }
 
+bool csv_iscsi_is_logged_in(const struct csv_portal *p)
+{
+	for (unsigned id = 0; (id = next_session(p, id));)
+		if (csv_disk_session_state(&(struct disk_session){ .id = id }) == DISK_SESSION_UP)
+			return true;
+	return false;
+}
+
 static bool find_disk(unsigned session, int lun, char disk[CSV_DISK_NAME_SIZE])
 {
 	char pattern[128];
@@ -91,7 +99,7 @@ enum csv_err csv_iscsi_log_in(struct csv_ledger *l, const struct csv_portal *p, 
 	TRY(csv_ledger_need(l, p->name));
 	TRY(csv_iscsi_record_set(l, p, accounts, &changed));
 	if (session && changed)
-		csv_warning(c, "the new settings for %s take effect at the next login or boot", p->host);
+		csv_warning(c, "the session with %s keeps its old settings until this node is rebooted", p->host);
 	snprintf(id, sizeof(id), "%u", session);
 	if (!session)
 		TRY(start_session(l, p));

@@ -10,6 +10,7 @@
 /* Logs in unless there is a session, and waits for the LUN. `disk` gets its name in the kernel, such as "sdb". */
 enum csv_err csv_iscsi_log_in(struct csv_ledger *l, const struct csv_portal *p, const struct csv_accounts *accounts,
 			      int lun, char disk[CSV_DISK_NAME_SIZE]);
+bool csv_iscsi_is_logged_in(const struct csv_portal *p);
 /* Undoes a change of the kind "session". BUSY: something uses a disk of the session, or /etc/fstab names one. */
 enum csv_err csv_iscsi_log_out(struct csv_call *c, const json_t *change);
 /* Waits until udev has made its links and closed the disks. */

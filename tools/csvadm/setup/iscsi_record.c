@@ -126,7 +126,7 @@ static bool will_do(const struct setting *s, const char *value)
 static enum csv_err ask(struct csv_ledger *l, const struct csv_portal *p, const char *text,
 			const struct setting *settings, bool *changed)
 {
-	char value[VALUE_SIZE], keys[160] = "", what[320];
+	char value[VALUE_SIZE], keys[sizeof(l->allowed)] = "", what[400];
 
 	for (const struct setting *s = settings; s->key; s++) {
 		get(text, s->key, value);
@@ -137,8 +137,13 @@ static enum csv_err ask(struct csv_ledger *l, const struct csv_portal *p, const 
 	if (!*keys)
 		return CSV_OK;
 	*changed = true;
-	snprintf(what, sizeof(what), "csvfs needs to change open-iscsi's record for %s: %s", p->host, keys);
-	return csv_ledger_ask(l, what);
+	if (!strcmp(keys, l->allowed))
+		return CSV_OK;
+	snprintf(what, sizeof(what), "csvfs needs to change open-iscsi's records of the target at %s: %s", p->host,
+		 keys);
+	TRY(csv_ledger_ask(l, what));
+	memcpy(l->allowed, keys, sizeof(keys));
+	return CSV_OK;
 }
 
 static enum csv_err adjust(struct csv_ledger *l, const struct csv_portal *p, const char *file,
@@ -185,26 +190,61 @@ static enum csv_err create(struct csv_ledger *l, const struct csv_portal *p)
 	    &l->call->why);
 }
 
-enum csv_err csv_iscsi_record_set(struct csv_ledger *l, const struct csv_portal *p, const struct csv_accounts *accounts,
-				  bool *changed)
+#define SETTINGS 11
+#define FIRST_ACCOUNT 5
+
+static void list_settings(const struct csv_accounts *accounts, struct setting list[static SETTINGS])
 {
-	/* The kernel must notice a dead path, and give its requests back long before path_timeout. */
-	const struct setting settings[] = {
+	const struct setting settings[SETTINGS] = {
 		{ "node.startup", "automatic", 0 },
+		/* The boot waits 15 s for each try at a dead portal. dist/iscsi-login goes on afterwards. */
+		{ "node.session.initial_login_retry_max", "2", 2 },
+		/* The kernel must notice a dead path, and give its requests back long before path_timeout. */
 		{ "node.session.timeo.replacement_timeout", "30", 60 },
 		{ "node.conn[0].timeo.noop_out_interval", "5", 15 },
 		{ "node.conn[0].timeo.noop_out_timeout", "5", 15 },
-		{ "node.session.auth.authmethod", *accounts->user ? "CHAP" : "", 0 },
+		[FIRST_ACCOUNT] = { "node.session.auth.authmethod", *accounts->user ? "CHAP" : "", 0 },
 		{ "node.session.auth.username", accounts->user, 0 },
 		{ "node.session.auth.password", accounts->secret, 0 },
 		{ "node.session.auth.username_in", accounts->target_user, 0 },
 		{ "node.session.auth.password_in", accounts->target_secret, 0 },
 		{ 0 },
 	};
+
+	memcpy(list, settings, sizeof(settings));
+}
+
+bool csv_iscsi_record_has(const struct csv_portal *p, const struct csv_accounts *accounts)
+{
+	struct setting settings[SETTINGS];
+	char value[VALUE_SIZE], *text;
+	bool has = true;
+	glob_t files;
+
+	if (!find_files(p, &files))
+		return false;
+	list_settings(accounts, settings);
+	for (size_t i = 0; i < files.gl_pathc; i++) {
+		csv_etc_read(files.gl_pathv[i], &text, NULL, NULL);
+		for (const struct setting *s = settings + FIRST_ACCOUNT; s->key; s++) {
+			get(text, s->key, value);
+			has &= will_do(s, value);
+		}
+		free(text);
+	}
+	globfree(&files);
+	return has;
+}
+
+enum csv_err csv_iscsi_record_set(struct csv_ledger *l, const struct csv_portal *p, const struct csv_accounts *accounts,
+				  bool *changed)
+{
+	struct setting settings[SETTINGS];
 	enum csv_err err = CSV_OK;
 	glob_t files;
 	int status;
 
+	list_settings(accounts, settings);
 	TRY(csv_portal_iscsiadm(p->target, p->host, NULL, NULL, &status, &l->call->why));
 	if (status == CSV_ISCSIADM_NOT_FOUND)
 		TRY(create(l, p));

@@ -11,8 +11,8 @@
 struct csv_portal {
 	char target[224];
 	char address[64], port[8]; /* numeric */
-	char host[80];             /* both, as iscsiadm takes them */
-	char name[312];            /* in the ledger */
+	char host[80];		   /* both, as iscsiadm takes them */
+	char name[312];		   /* in the ledger */
 };
 
 /* The user and the secret of the initiator, and those of the target. An empty string is not set. */
@@ -30,6 +30,8 @@ enum csv_err csv_portal_iscsiadm(const char *target, const char *host, const cha
 /* Creates the portal's record, or asks before it changes an existing one. *changed: it has done the latter. */
 enum csv_err csv_iscsi_record_set(struct csv_ledger *l, const struct csv_portal *p, const struct csv_accounts *accounts,
 				  bool *changed);
+/* False: a record of the portal lacks one of these names or secrets, or it has no record. */
+bool csv_iscsi_record_has(const struct csv_portal *p, const struct csv_accounts *accounts);
 /* These undo the changes of the kinds "record" and "setting". A setting that has been changed again stays. */
 enum csv_err csv_iscsi_record_delete(struct csv_call *c, const json_t *change);
 enum csv_err csv_iscsi_record_restore(struct csv_call *c, const json_t *change);

@@ -18,6 +18,7 @@ struct csv_ledger {
 	json_t *changes; /* in root, the oldest first: objects with kind, serves, and what their undo needs */
 	json_t *volume;  /* in volumes: the one that is being added */
 	bool yes;        /* the administrator's settings may be changed without a question */
+	char allowed[200]; /* the keys that may change in each record of open-iscsi, after a question about the first */
 };
 
 /* Call csv_ledger_close() also after an error. A missing file is an empty record. */

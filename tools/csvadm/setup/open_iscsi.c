@@ -115,6 +115,31 @@ static enum csv_err remove_chap(struct csv_call *c, const json_t *change)
 	return !named && csv_etc_has_content(path, text, strlen(text)) ? csv_etc_remove(path, &c->why) : CSV_OK;
 }
 
+static struct csv_accounts accounts_of(const struct iscsi_chap *chap)
+{
+	return (struct csv_accounts){ chap->account[0].user, chap->account[0].secret, chap->target.user,
+				      chap->target.secret };
+}
+
+enum csv_err csv_open_iscsi_inspect(const char *url, csv_portal_report *report, void *arg, struct csv_why *why)
+{
+	struct iscsi_chap chap = { 0 };
+	const struct csv_accounts accounts = accounts_of(&chap);
+	struct iscsi_lun_name name;
+	struct csv_portal p;
+	enum csv_err err;
+
+	TRY(parse(url, &name, why));
+	err = *name.chap ? csv_iscsi_chap_read(name.chap, &chap, why) : CSV_OK;
+	for (int i = 0; !err && i < name.nportals; i++) {
+		err = csv_portal_resolve(name.target, name.portal[i], &p, why);
+		if (!err)
+			report(arg, p.host, csv_iscsi_is_logged_in(&p), csv_iscsi_record_has(&p, &accounts));
+	}
+	explicit_bzero(&chap, sizeof(chap));
+	return err;
+}
+
 /* ---- attach and detach ---- */
 
 static enum csv_err enter(struct csv_ledger *l, const char *url, const char *dir)
@@ -134,8 +159,7 @@ static enum csv_err enter(struct csv_ledger *l, const char *url, const char *dir
 static enum csv_err log_in(struct csv_ledger *l, const struct iscsi_lun_name *name, const struct iscsi_chap *chap,
 			   char disk[PATH_MAX])
 {
-	const struct csv_accounts accounts = { chap->account[0].user, chap->account[0].secret, chap->target.user,
-					       chap->target.secret };
+	const struct csv_accounts accounts = accounts_of(chap);
 	char disks[ISCSI_PORTALS][CSV_DISK_NAME_SIZE];
 	struct csv_portal portals[ISCSI_PORTALS];
 	struct csv_why *why = &l->call->why;
