@@ -84,7 +84,7 @@ TOOLS_A   := $(BUILD)/libtools.a
 LIBS_LIB   := -luring -liscsi -lisal -lmount -lnettle
 LIBS_FSD   := -lfuse3 -lsystemd -ljansson
 LIBS_TOOLS := -lsmartcols -ljansson -lblkid -luuid -lcmap -lquorum -lvotequorum -lcfg
-LIBS_DLM   := -ldlm -ldlmcontrol
+LIBS_DLM   := -ldlm -ldlmcontrol -lquorum
 LIBS_LOCKD := -lcpg -lcfg -lquorum -lcmap -lqb
 
 BINS := $(addprefix $(BUILD)/bin/,$(if $(wildcard fs/main.c),csvfs) $(if $(wildcard lockd/main.c),csvlockd) \

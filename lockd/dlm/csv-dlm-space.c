@@ -22,6 +22,7 @@
 #include "lib/base/version.h"
 #include "lib/text/number.h"
 #include "lockd/dlm/check.h"
+#include "lockd/dlm/quorum.h"
 #include "lockd/dlm/release.h"
 #include "lockd/dlm/space.h"
 #include "lockd/dlm/turn.h"
@@ -163,6 +164,8 @@ static void join(unsigned detect_ms)
 		exit(0);
 	if (err)
 		fail("wait for the one before", err);
+	if (!csv_dlm_wait_for_quorum(lockspace, CSV_DLM_FD))
+		exit(0);
 	err = csv_dlm_device_open(lockspace, &dev);
 	if (err)
 		fail("join", err);

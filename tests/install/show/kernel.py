@@ -140,15 +140,21 @@ def reboot_stack(site: Site, lock: str) -> None:
 
 
 def boot_without_portal(site: Site, lock: str) -> None:
-    """Reboot n3 while the first portal does not answer logins"""
+    """Reboot n3 while the first portal does not answer logins, and while it has a ring of its own"""
     n3 = site.node("n3")
     site.target.run(["nft", "-f", "-"], input="table inet silent { chain in { type filter hook input priority 0;"
                     f" ip daddr {PORTAL} tcp flags syn drop; }}; }}\n")
     try:
         n3.popen(["systemctl", "reboot"]).wait()
         n3.wait_off()
+        site.net_cut("n3")
         site.power_on([n3])
+        n3.ask("until pgrep -f '^[^ ]*csv-dlm-space csv'; do sleep 1; done")
+        n3.type("dlm_tool ls")
+        site.net_heal("n3")
         checks.mounts_by_itself(n3)
+        for node in site.nodes:
+            node.type(f"timeout 60 sh -c 'hostname >>{MOUNT}/writers'")
         n3.type("journalctl -b -o short-monotonic -u open-iscsi -u csv-vol1.mount _PID=1 | cat")
         site.transcript.check("doctor finds the missing session", faults_of(n3) == ["iscsi-session"])
     finally:
