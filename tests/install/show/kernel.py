@@ -169,6 +169,8 @@ def leave(site: Site, lock: str) -> None:
     n1, _, n3 = site.nodes
     before = checks.recoveries(n1)
     n3.type(f"csvadm volume remove {MOUNT} && csvadm cluster leave")
+    site.transcript.check("the CHAP file stays, because it was edited",
+                          n3.ask("cat /etc/csvfs/chap/san && rm /etc/csvfs/chap/san") == CHAP.strip())
     left = n3.ask(STORAGE)
     site.transcript.check("nothing of the login is left", left == "etc/fstab:/dev/vda / ext4 defaults 0 0", left)
     dlm = n3.ask("cat /etc/dlm/dlm.conf 2>/dev/null; systemctl is-active dlm; systemctl is-enabled dlm; true").split()
