@@ -239,7 +239,8 @@ def restart_by_pacemaker(site: Site, lock: str) -> None:
 def remove_dead_node(site: Site, lock: str) -> None:
     """Remove n1, and switch the others to lock=cpg"""
     _, n2, n3 = site.nodes
-    n2.type("csvadm vm ha disable web1 && csvadm vm stop web1 --force")
+    heir = site.node(n2.csvadm("vm", "list")["vms"][0]["node"])
+    heir.type("csvadm vm ha disable web1 && csvadm vm stop web1 --force")
     site.at_once([n2, n3], lambda node: node.type("systemctl disable --now pacemaker"))
     n2.type(f"csvadm cluster remove n1 && echo removed >{MOUNT}/note")
     site.at_once([n2, n3], lambda node: checks.healthy(node, "dlm"))
