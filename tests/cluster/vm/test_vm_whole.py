@@ -171,7 +171,7 @@ def test_a_guest_on_a_full_volume(cluster, nodes, place, tmp_path, hooks):  # no
         wait_until("the pause", lambda: csvadm(n1, "vm", "show", "web1")["guest"] == "io-error", 60)
         assert health(n1) == ("io-error", None, {"guest": "error"})
         assert "vm resume web1" in run(n1, 0, "vm", "list").stderr
-        assert "on n1, check" in run(nodes[1], 0, "vm", "list").stderr
+        assert "on n1, remove the cause" in run(nodes[1], 0, "vm", "list").stderr
         assert "disk error" in refused(n1, BUSY, "vm", "stop", "web1")
         assert "paused again" in refused(n1, BUSY, "vm", "resume", "web1")
     finally:
