@@ -231,6 +231,28 @@ static enum csv_err attempt(struct iscsi_dev *d, const char *portal, uint64_t de
 	return CSV_OK;
 }
 
+static bool is_same(const struct iscsi_account *a, const struct iscsi_account *b)
+{
+	return !strcmp(a->user, b->user) && !strcmp(a->secret, b->secret);
+}
+
+/* The secret may have been changed since the open.  A file that cannot be read leaves the accounts as they are. */
+static bool read_new_accounts(struct iscsi_dev *d)
+{
+	struct iscsi_chap now = { 0 };
+	bool is_new = false;
+
+	if (*d->name.chap && csv_iscsi_chap_read(d->name.chap, &now, NULL) == CSV_OK) {
+		is_new = !is_same(&now.target, &d->chap.target);
+		for (unsigned i = 0; i < now.n; i++)
+			is_new |= !is_same(&now.account[i], &d->chap.account[i]);
+	}
+	if (is_new)
+		d->chap = now;
+	explicit_bzero(&now, sizeof(now));
+	return is_new;
+}
+
 /* attempt() with each account that the CHAP file can mean. */
 static enum csv_err attempt_accounts(struct iscsi_dev *d, const char *portal, uint64_t deadline, char *to, size_t size,
 				     struct csv_why *why)
@@ -243,6 +265,8 @@ static enum csv_err attempt_accounts(struct iscsi_dev *d, const char *portal, ui
 		err = attempt(d, portal, deadline, to, size, &here);
 		if (err == CSV_ACCESS && d->chap.n > 1)
 			d->chap.current = (d->chap.current + 1) % d->chap.n;
+		if (err == CSV_ACCESS && tried >= d->chap.n && read_new_accounts(d))
+			tried = 0;
 		if (err != CSV_ACCESS || tried >= d->chap.n)
 			return err == CSV_OK ? err : csv_fail(why, err, here.hint, "%s", here.text);
 		csv_iscsi_drop(d);

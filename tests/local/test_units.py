@@ -97,27 +97,28 @@ def test_wait_for_the_mounts(tmp_path, for_quorum, pending, slept):
     assert (len(clock.read_text()), "not mounted" in done.stdout) == (slept, slept < pending)
 
 
-def test_a_portal_that_was_down_at_boot_gets_its_session(tmp_path):
-    """The second portal of iqn.a answers the third login. Its third is manual, and iqn.b has no session."""
+@pytest.mark.parametrize("failed, logged_out", [(True, False), (True, True), (False, False)])
+def test_a_portal_that_was_down_at_boot_gets_its_session(tmp_path, failed, logged_out):
+    """The second portal has an IQN of its own, and answers the third login. The third portal is manual."""
     calls = tmp_path / "calls"
     calls.touch()
+    first = "" if logged_out else "tcp: [1] 192.0.2.1:3260,1 iqn.a (non-flash)"
     iscsiadm = f"""case "$*" in
-        "-m session") echo "tcp: [1] 192.0.2.1:3260,1 iqn.a (non-flash)" ;;
-        "-m node") printf '%s\\n' "192.0.2.1:3260,1 iqn.a" "[2001:db8::2]:3260,-1 iqn.a" "192.0.2.3:3260,1 iqn.a" \\
-                                  "192.0.2.1:3260,1 iqn.b" ;;
+        "-m session") printf '%s\\n' "{first}" "tcp: [2] [2001:db8::2]:3260,2 iqn.b (non-flash)" ;;
+        "-m node") printf '%s\\n' "192.0.2.1:3260,1 iqn.a" "[2001:db8::2]:3260,-1 iqn.b" "192.0.2.3:3260,1 iqn.a" ;;
         *192.0.2.1:3260\\ --login) echo "$4 $6" >>{calls}; exit 15 ;;
         *--login) echo "$4 $6" >>{calls}; [ $(grep -c db8 {calls}) = 3 ] || exit 8 ;;
         *192.0.2.3*) echo "node.startup = manual" ;;
         *) echo "node.startup = automatic" ;;
     esac"""
-    for name, text in {"sleep": "", "iscsiadm": iscsiadm, "systemctl": f'echo "$2" >>{calls}'}.items():
+    systemctl = f'[ "$2" = start ] || exit {int(not failed)}; echo start >>{calls}'
+    for name, text in {"sleep": "", "iscsiadm": iscsiadm, "systemctl": systemctl}.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
         (tmp_path / name).chmod(0o755)
     subprocess.run([ROOT / "dist/iscsi-login", calls], check=True, timeout=30,
                    env={"PATH": f"{tmp_path}:/usr/bin:/bin"})
-    *logins, asked, repair = calls.read_text().splitlines()
-    assert sorted(logins) == ["iqn.a 192.0.2.1:3260", *["iqn.a [2001:db8::2]:3260"] * 3]
-    assert (asked, repair) == ("is-failed", "start")
+    logins = ["iqn.a 192.0.2.1:3260", *["iqn.b [2001:db8::2]:3260"] * 3] * failed
+    assert sorted(calls.read_text().splitlines()) == logins + ["start"] * (failed and not logged_out)
 
 
 def test_mount_waits_without_a_limit(units):

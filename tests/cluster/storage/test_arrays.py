@@ -10,7 +10,7 @@ import pytest
 from agents import Agent
 from commands import adm, refused
 from harness import csvfs
-from harness.instance import BIN
+from harness.instance import BIN, MOUNT_POINT
 
 POINT = "/run/csv/array"
 FIRST, SECOND = 4001, 4002
@@ -73,6 +73,17 @@ def test_chap_as_documented(cluster, node):
         unmount(node)
         mount(node, f"{lun}?chap=san")
         assert node.run(["cat", f"{POINT}/file"]).stdout == "text\n"
+        # The secret changes under the mount, and the connection breaks later.
+        csvfs.csvadm(node, ["umount", MOUNT_POINT])
+        cluster.target.tgtadm(["--op", "delete", "--mode", "account", *account])
+        cluster.target.tgtadm(["--op", "new", "--mode", "account", *account, "--password", "a-newer-secret"])
+        cluster.target.admin("bind", "account", *account)
+        node.run(["sed", "-i", "s/a-long/a-newer/", "/etc/csvfs/chap/san"])
+        cluster.target.end_connections(node)
+        node.run(["sh", "-c", 'echo more >>"$0" && sync "$0"', f"{POINT}/file"])
+        assert node.run(["cat", f"{POINT}/file"]).stdout == "text\nmore\n"
+        unmount(node)
+        adm(node, *format_words(cluster, f"{lun}?chap=san"), "--force", "--takeover")  # tgt keeps a lost session's key.
     finally:
         cluster.target.tgtadm(["--op", "delete", "--mode", "account", *account])
         node.remove_file("/etc/csvfs/chap/san")

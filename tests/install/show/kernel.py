@@ -88,22 +88,33 @@ def join_later(site: Site, lock: str) -> None:
 def faults_of(node: Host) -> list[str]:
     """What csvadm doctor says against the logins."""
     findings = json.loads(node.run(["csvadm", "--json", "doctor"], check=False, timeout=PATIENCE_S).stdout)["findings"]
-    return [finding["check"] for finding in findings if finding["check"] in ("iscsi-record", "iscsi-session")]
+    return [finding["check"] for finding in findings
+            if re.fullmatch("iscsi-(record|session|account)", finding["check"])]
 
 
 def change_secret(site: Site, lock: str) -> None:
-    """Change the CHAP secret as docs/DISKS.md says. The next reboot shows whether that has worked"""
+    """Change the CHAP secret while web1 writes on n2, and then break that node's connections"""
     n1, n2, _ = site.nodes
+    add = f"csvadm volume add {URL} {MOUNT} --open-iscsi"
+    site.at_once([n1, n2], lambda node: put(node, "/etc/csvfs/chap/san", CHAP))  # n3's copy follows n1's file.
+    site.transcript.check("doctor finds both old records", faults_of(n2) == ["iscsi-record"] * 2)
+    sessions = n1.ask("iscsiadm -m session")
+    said = n1.type(f"echo y | script -qc \"{add} --local\" /dev/null")
+    site.transcript.check("before the target has the secret, the sessions stay",
+                          "the old session stays" in said and n1.ask("iscsiadm -m session") == sessions, said)
+    site.transcript.check("doctor finds that session", faults_of(n1) == ["iscsi-account", "iscsi-record"])
     site.target.admin("unbind", "account", "--user", "hypervisors")
     site.target.tgtadm(["--op", "delete", "--mode", "account", "--user", "hypervisors"])
     site.target.tgtadm(["--op", "new", "--mode", "account", "--user", "hypervisors", "--password", SECRET])
     site.target.admin("bind", "account", "--user", "hypervisors")
-    site.at_once(site.nodes, lambda node: put(node, "/etc/csvfs/chap/san", CHAP))
-    site.transcript.check("doctor finds both old records", faults_of(n2) == ["iscsi-record"] * 2)
-    said = n1.type(f"echo y | script -qec \"csvadm volume add {URL} {MOUNT} --open-iscsi --local\" /dev/null")
+    said = n2.type(f"echo y | script -qec \"{add} --local\" /dev/null")
     site.transcript.check("one question covers both portals", said.count("Continue?") == 1, said)
-    n1.type(f"csvadm volume add {URL} {MOUNT} --open-iscsi --yes")
-    site.transcript.check("doctor is content", not faults_of(n2))
+    n1.type(f"{add} --yes")
+    site.transcript.check("doctor is content", not any(site.at_once(site.nodes, faults_of)))
+    guest.check_writes(n2, "web1")
+    n2.type("ss -Htn --kill state established dport :3260")
+    guest.check_writes(n2, "web1")
+    checks.wait_online(n2)
 
 
 def has_stack(node: Host) -> None:
@@ -169,8 +180,6 @@ def leave(site: Site, lock: str) -> None:
     n1, _, n3 = site.nodes
     before = checks.recoveries(n1)
     n3.type(f"csvadm volume remove {MOUNT} && csvadm cluster leave")
-    site.transcript.check("the CHAP file stays, because it was edited",
-                          n3.ask("cat /etc/csvfs/chap/san && rm /etc/csvfs/chap/san") == CHAP.strip())
     left = n3.ask(STORAGE)
     site.transcript.check("nothing of the login is left", left == "etc/fstab:/dev/vda / ext4 defaults 0 0", left)
     dlm = n3.ask("cat /etc/dlm/dlm.conf 2>/dev/null; systemctl is-active dlm; systemctl is-enabled dlm; true").split()
@@ -244,7 +253,7 @@ def remove_dead_node(site: Site, lock: str) -> None:
     site.at_once([n2, n3], lambda node: node.type("systemctl disable --now pacemaker"))
     n2.type(f"csvadm cluster remove n1 && echo removed >{MOUNT}/note")
     site.at_once([n2, n3], lambda node: checks.healthy(node, "dlm"))
-    refused(n2, "csvadm cluster init --lock cpg", "unmount each volume")
+    refused(n2, "csvadm cluster init --lock cpg", f"csvadm umount {MOUNT}")
     for command in (f"umount {MOUNT}", "csvadm cluster init --lock cpg", f"mount {MOUNT}"):
         for node in (n2, n3):
             node.type(command)

@@ -63,19 +63,23 @@ struct login {
 	const char *url, *dir;
 };
 
-static void check_portal(void *arg, const char *host, bool is_logged_in, bool has_accounts)
+static void check_portal(void *arg, const struct csv_portal_state *p)
 {
 	const struct login *l = arg;
 	char fix[2 * PATH_MAX];
 
 	snprintf(fix, sizeof(fix), "run csvadm volume add '%s' '%s' --open-iscsi --local", l->url, l->dir);
-	if (!has_accounts)
+	if (p->has_old_record)
 		csv_finding(l->d, CSV_ERROR, "iscsi-record", fix,
-			    "open-iscsi's record for %s is missing or differs from the CHAP file of %s", host, l->dir);
-	if (!is_logged_in)
+			    "open-iscsi's record for %s is missing or differs from the CHAP file of %s", p->host,
+			    l->dir);
+	else if (p->has_old_session)
+		csv_finding(l->d, CSV_ERROR, "iscsi-account", fix,
+			    "the session with %s would reconnect with an old CHAP account", p->host);
+	if (!p->is_logged_in)
 		csv_finding(l->d, CSV_WARNING, "iscsi-session",
 			    "check the storage network, and see journalctl -u iscsid",
-			    "%s has no working session with %s", l->dir, host);
+			    "%s has no working session with %s", l->dir, p->host);
 }
 
 void csv_doctor_logins(struct csv_doctor *d)

@@ -84,10 +84,8 @@ static enum csv_err check_lock(struct csv_call *c, const struct wish *w)
 		return csv_dlm_may_set_up(&c->why);
 	if (w->lock == LOCK_AS_IT_IS || !csv_dlm_is_set_up())
 		return CSV_OK;
-	if (!csv_setup_refuse_mounts(c, "", &c->why))
-		return csv_dlm_wait_unused(c);
-	snprintf(c->why.hint, sizeof(c->why.hint), "unmount each volume on all nodes before you turn the DLM off");
-	return CSV_BUSY;
+	TRY(csv_setup_refuse_mounts(c, "umount", "turn the DLM off", &c->why));
+	return csv_dlm_wait_unused(c);
 }
 
 static enum csv_err finish(struct csv_call *c, const struct wish *w, const struct csv_setup *old, const char *cluster,
@@ -155,7 +153,7 @@ static enum csv_err create(struct csv_call *c, struct wish *w, struct csv_setup 
 
 	if (!w->operand)
 		return csv_usage(c, "a new cluster needs a name");
-	err = csv_setup_refuse_mounts(c, "create a cluster", &c->why);
+	err = csv_setup_refuse_mounts(c, "volume remove", "create a cluster", &c->why);
 	if (!err && !*w->node.address[0])
 		err = csv_address_default(w->node.name, w->node.address[0], &c->why);
 	if (!err)
@@ -267,7 +265,7 @@ static enum csv_err join_managed(struct csv_call *c, struct wish *w, struct csv_
 		err = csv_peers_lock(p, NULL);
 	self = csv_setup_self(&p->conf);
 	if (!err && (!self || p->local.kind == CSV_SETUP_NONE))
-		err = csv_setup_refuse_mounts(c, "join a cluster", &c->why);
+		err = csv_setup_refuse_mounts(c, "volume remove", "join a cluster", &c->why);
 	if (err)
 		return err;
 	err = self ? refuse_other_identity(c, w, self) : describe_new_node(c, &w->node, &p->conf);

@@ -16,8 +16,8 @@
 #include "tools/csvadm/node/child.h"
 #include "tools/csvadm/setup/etc.h"
 #include "tools/csvadm/setup/fstab.h"
+#include "tools/csvadm/setup/iscsi_renew.h"
 
-#define SESSIONS "/sys/class/iscsi_session"
 #define CONNECTION "/sys/class/iscsi_connection/connection%u:0/"
 #define POLL_MS 200
 #define FLAT_ADDRESSING 0x4000 /* Linux keeps this bit in the numbers of LUNs above 255 */
@@ -28,17 +28,16 @@ void csv_udev_settle(void)
 	csv_child_check((const char *[]){ "udevadm", "settle", "--timeout=30", NULL }, "", NULL);
 }
 
-/* The lowest id above `after` of a session with the portal, or 0. A record for each interface makes several. */
-static unsigned next_session(const struct csv_portal *p, unsigned after)
+unsigned csv_iscsi_next_session(const struct csv_portal *p, unsigned after)
 {
 	unsigned id, next = 0;
 
-	csv_dir_each(e, SESSIONS) {
+	csv_dir_each(e, CSV_ISCSI_SESSIONS) {
 		char target[sizeof(p->target)], address[sizeof(p->address)], port[sizeof(p->port)];
 
 		if (sscanf(e.name, "session%u", &id) != 1 || id <= after || (next && id > next))
 			continue;
-		csv_read_line(target, sizeof(target), SESSIONS "/%s/targetname", e.name);
+		csv_read_line(target, sizeof(target), CSV_ISCSI_SESSIONS "/%s/targetname", e.name);
 		csv_read_line(address, sizeof(address), CONNECTION "persistent_address", id);
 		csv_read_line(port, sizeof(port), CONNECTION "persistent_port", id);
 		if (!strcmp(target, p->target) && !strcmp(address, p->address) && !strcmp(port, p->port))
@@ -49,7 +48,7 @@ static unsigned next_session(const struct csv_portal *p, unsigned after)
 
 bool csv_iscsi_is_logged_in(const struct csv_portal *p)
 {
-	for (unsigned id = 0; (id = next_session(p, id));)
+	for (unsigned id = 0; (id = csv_iscsi_next_session(p, id));)
 		if (csv_disk_session_state(&(struct disk_session){ .id = id }) == DISK_SESSION_UP)
 			return true;
 	return false;
@@ -60,8 +59,8 @@ static bool find_disk(unsigned session, int lun, char disk[CSV_DISK_NAME_SIZE])
 	char pattern[128];
 	glob_t found;
 
-	snprintf(pattern, sizeof(pattern), SESSIONS "/session%u/device/target*/*:{%d,%d}/block/*", session, lun,
-		 lun | FLAT_ADDRESSING);
+	snprintf(pattern, sizeof(pattern), CSV_ISCSI_SESSIONS "/session%u/device/target*/*:{%d,%d}/block/*", session,
+		 lun, lun | FLAT_ADDRESSING);
 	if (glob(pattern, GLOB_BRACE, NULL, &found))
 		return false;
 	snprintf(disk, CSV_DISK_NAME_SIZE, "%s", basename(found.gl_pathv[0]));
@@ -82,7 +81,7 @@ static enum csv_err start_session(struct csv_ledger *l, const struct csv_portal 
 				"check ?chap=NAME and its file, and that the target admits the name in "
 				"/etc/iscsi/initiatorname.iscsi",
 				"the target at %s has refused the login", p->host);
-	if (!next_session(p, 0))
+	if (!csv_iscsi_next_session(p, 0))
 		return csv_fail(why, CSV_UNREACH, "check the address and the IQN, and see journalctl -u iscsid",
 				"open-iscsi cannot log in at %s (exit code %d of iscsiadm)", p->host, status);
 	return CSV_OK;
@@ -92,20 +91,23 @@ enum csv_err csv_iscsi_log_in(struct csv_ledger *l, const struct csv_portal *p, 
 			      int lun, char disk[CSV_DISK_NAME_SIZE])
 {
 	struct csv_call *c = l->call;
-	unsigned session = next_session(p, 0);
 	bool changed = false;
+	unsigned session;
 	char id[16];
 
 	TRY(csv_ledger_need(l, p->name));
 	TRY(csv_iscsi_record_set(l, p, accounts, &changed));
-	if (session && changed)
+	if (csv_iscsi_has_old_session(p, accounts))
+		TRY(csv_iscsi_renew(c, p, accounts));
+	else if (changed && csv_iscsi_next_session(p, 0))
 		csv_warning(c, "the session with %s keeps its old settings until this node is rebooted", p->host);
+	session = csv_iscsi_next_session(p, 0);
 	snprintf(id, sizeof(id), "%u", session);
 	if (!session)
 		TRY(start_session(l, p));
 	else if (!find_disk(session, lun, disk)) /* the LUN may be newer than the session */
 		csv_child_check((const char *[]){ "iscsiadm", "-m", "session", "-r", id, "--rescan", NULL }, "", NULL);
-	for (int waited_ms = 0; !find_disk(next_session(p, 0), lun, disk); waited_ms += POLL_MS) {
+	for (int waited_ms = 0; !find_disk(csv_iscsi_next_session(p, 0), lun, disk); waited_ms += POLL_MS) {
 		if (waited_ms >= c->timeout_ms)
 			return csv_fail(&c->why, CSV_NOENT,
 					"map the LUN to the name in /etc/iscsi/initiatorname.iscsi at the target",
@@ -138,23 +140,31 @@ static void note_mount(void *use, const struct csv_mountfile *f)
 	note_disk(use, f->lun);
 }
 
+bool csv_iscsi_map_of(const char *disk, char map[CSV_DISK_NAME_SIZE])
+{
+	char uuid[160];
+
+	*map = 0;
+	csv_dir_each(holder, "%s/holders", disk)
+		if (csv_read_line(uuid, sizeof(uuid), "/sys/block/%s/dm/uuid", holder.name) &&
+		    !strncmp(uuid, "mpath-", strlen("mpath-")))
+			return snprintf(map, CSV_DISK_NAME_SIZE, "%.31s", holder.name);
+	return false;
+}
+
 /* Whether the disk at this path of sysfs belongs to a multipath device that nothing has open. */
 static bool is_idle_path(const char *disk)
 {
-	csv_dir_each(holder, "%s/holders", disk) {
-		char uuid[160], *count;
-		bool idle;
+	char map[CSV_DISK_NAME_SIZE], uuid[160], *count;
+	bool idle;
 
-		if (!csv_read_line(uuid, sizeof(uuid), "/sys/block/%s/dm/uuid", holder.name) ||
-		    strncmp(uuid, "mpath-", strlen("mpath-")) != 0)
-			continue;
-		count = csv_child_output(
-		    (const char *[]){ "dmsetup", "info", "-c", "--noheadings", "-o", "open", "-u", uuid, NULL });
-		idle = count && !strcmp(count + strspn(count, " "), "0\n");
-		free(count);
-		return idle;
-	}
-	return false;
+	if (!csv_iscsi_map_of(disk, map) || !csv_read_line(uuid, sizeof(uuid), "/sys/block/%s/dm/uuid", map))
+		return false;
+	count = csv_child_output(
+	    (const char *[]){ "dmsetup", "info", "-c", "--noheadings", "-o", "open", "-u", uuid, NULL });
+	idle = count && !strcmp(count + strspn(count, " "), "0\n");
+	free(count);
+	return idle;
 }
 
 /* The administrator's settings may have given the disks to multipathd, which is no use of them in itself. */
@@ -164,7 +174,7 @@ static bool is_shared(unsigned session)
 	bool idle = true;
 	glob_t disks;
 
-	snprintf(pattern, sizeof(pattern), SESSIONS "/session%u/device/target*/*/block/*", session);
+	snprintf(pattern, sizeof(pattern), CSV_ISCSI_DISKS, session);
 	if (glob(pattern, 0, NULL, &disks) == GLOB_NOMATCH)
 		return false;
 	for (size_t i = 0; idle && i < disks.gl_pathc; i++)
@@ -193,15 +203,15 @@ enum csv_err csv_iscsi_log_out(struct csv_call *c, const json_t *change)
 	int status;
 
 	TRY(csv_portal_resolve(csv_json_text(change, "target"), csv_json_text(change, "host"), &p, &c->why));
-	if (!next_session(&p, 0))
+	if (!csv_iscsi_next_session(&p, 0))
 		return CSV_OK;
 	csv_udev_settle();
-	for (unsigned session = 0; (session = next_session(&p, session));)
+	for (unsigned session = 0; (session = csv_iscsi_next_session(&p, session));)
 		if (is_in_use(c, session))
 			return csv_fail(&c->why, CSV_BUSY, "",
 					"the session with %s stays, because its disks are in use", p.host);
 	TRY(csv_portal_iscsiadm(p.target, p.host, "--logout", NULL, &status, &c->why));
-	if (!next_session(&p, 0))
+	if (!csv_iscsi_next_session(&p, 0))
 		return CSV_OK;
 	return csv_fail(&c->why, CSV_IO, "see journalctl -u iscsid, and run the command again",
 			"open-iscsi cannot log out at %s (exit code %d of iscsiadm)", p.host, status);

@@ -190,25 +190,26 @@ static enum csv_err create(struct csv_ledger *l, const struct csv_portal *p)
 	    &l->call->why);
 }
 
-#define SETTINGS 11
-#define FIRST_ACCOUNT 5
+static const struct setting timing[] = {
+	{ "node.startup", "automatic", 0 },
+	/* The boot waits 15 s for each try at a dead portal. dist/iscsi-login goes on afterwards. */
+	{ "node.session.initial_login_retry_max", "2", 2 },
+	/* The kernel must notice a dead path, and give its requests back long before path_timeout. */
+	{ "node.session.timeo.replacement_timeout", "30", 60 },
+	{ "node.conn[0].timeo.noop_out_interval", "5", 15 },
+	{ "node.conn[0].timeo.noop_out_timeout", "5", 15 },
+};
+#define TIMING (sizeof(timing) / sizeof(timing[0]))
+#define ACCOUNTS 6 /* with the end of the list */
 
-static void list_settings(const struct csv_accounts *accounts, struct setting list[static SETTINGS])
+static void list_accounts(const struct csv_accounts *accounts, struct setting list[static ACCOUNTS])
 {
-	const struct setting settings[SETTINGS] = {
-		{ "node.startup", "automatic", 0 },
-		/* The boot waits 15 s for each try at a dead portal. dist/iscsi-login goes on afterwards. */
-		{ "node.session.initial_login_retry_max", "2", 2 },
-		/* The kernel must notice a dead path, and give its requests back long before path_timeout. */
-		{ "node.session.timeo.replacement_timeout", "30", 60 },
-		{ "node.conn[0].timeo.noop_out_interval", "5", 15 },
-		{ "node.conn[0].timeo.noop_out_timeout", "5", 15 },
-		[FIRST_ACCOUNT] = { "node.session.auth.authmethod", *accounts->user ? "CHAP" : "", 0 },
+	const struct setting settings[ACCOUNTS] = {
+		{ "node.session.auth.authmethod", *accounts->user ? "CHAP" : "", 0 },
 		{ "node.session.auth.username", accounts->user, 0 },
 		{ "node.session.auth.password", accounts->secret, 0 },
 		{ "node.session.auth.username_in", accounts->target_user, 0 },
 		{ "node.session.auth.password_in", accounts->target_secret, 0 },
-		{ 0 },
 	};
 
 	memcpy(list, settings, sizeof(settings));
@@ -216,17 +217,17 @@ static void list_settings(const struct csv_accounts *accounts, struct setting li
 
 bool csv_iscsi_record_has(const struct csv_portal *p, const struct csv_accounts *accounts)
 {
-	struct setting settings[SETTINGS];
+	struct setting settings[ACCOUNTS];
 	char value[VALUE_SIZE], *text;
 	bool has = true;
 	glob_t files;
 
 	if (!find_files(p, &files))
 		return false;
-	list_settings(accounts, settings);
+	list_accounts(accounts, settings);
 	for (size_t i = 0; i < files.gl_pathc; i++) {
 		csv_etc_read(files.gl_pathv[i], &text, NULL, NULL);
-		for (const struct setting *s = settings + FIRST_ACCOUNT; s->key; s++) {
+		for (const struct setting *s = settings; s->key; s++) {
 			get(text, s->key, value);
 			has &= will_do(s, value);
 		}
@@ -239,12 +240,13 @@ bool csv_iscsi_record_has(const struct csv_portal *p, const struct csv_accounts 
 enum csv_err csv_iscsi_record_set(struct csv_ledger *l, const struct csv_portal *p, const struct csv_accounts *accounts,
 				  bool *changed)
 {
-	struct setting settings[SETTINGS];
+	struct setting settings[TIMING + ACCOUNTS];
 	enum csv_err err = CSV_OK;
 	glob_t files;
 	int status;
 
-	list_settings(accounts, settings);
+	memcpy(settings, timing, sizeof(timing));
+	list_accounts(accounts, settings + TIMING);
 	TRY(csv_portal_iscsiadm(p->target, p->host, NULL, NULL, &status, &l->call->why));
 	if (status == CSV_ISCSIADM_NOT_FOUND)
 		TRY(create(l, p));

@@ -43,7 +43,7 @@ static enum csv_err refuse_in_use(struct csv_call *c)
 	char *fstab = NULL;
 
 	if (!err)
-		err = csv_setup_refuse_mounts(c, "leave", &c->why);
+		err = csv_setup_refuse_mounts(c, "volume remove", "leave", &c->why);
 	if (!err)
 		err = csv_etc_read(CSV_FSTAB, &fstab, NULL, &c->why);
 	for (const char *rest = fstab; !err && csv_fstab_next(&rest, &entry);)

@@ -164,14 +164,14 @@ static void note_mount(void *dir, const struct csv_mountfile *f)
 	snprintf(dir, PATH_MAX, "%s", f->dir);
 }
 
-enum csv_err csv_setup_refuse_mounts(struct csv_call *c, const char *action, struct csv_why *why)
+enum csv_err csv_setup_refuse_mounts(struct csv_call *c, const char *verb, const char *action, struct csv_why *why)
 {
 	char dir[PATH_MAX] = "", hint[160];
 
 	csv_mountfile_each(c->run_dir, note_mount, dir);
 	if (!*dir)
 		return CSV_OK;
-	snprintf(hint, sizeof(hint), "run csvadm volume remove %.80s before you %s", dir, action);
+	snprintf(hint, sizeof(hint), "run csvadm %s %.80s before you %s", verb, dir, action);
 	return csv_fail(why, CSV_BUSY, hint, "a volume is mounted on %.200s", dir);
 }
 
@@ -181,7 +181,7 @@ enum csv_err csv_setup_refuse_mounts(struct csv_call *c, const char *action, str
  */
 enum csv_err csv_setup_start(struct csv_call *c, const struct csv_setup *old, uint64_t version)
 {
-	bool idle = !csv_setup_refuse_mounts(c, "", NULL);
+	bool idle = !csv_setup_refuse_mounts(c, "", "", NULL);
 	/* A node that was removed and joins again is no member, so the reload has not reached it. */
 	bool outdated = old->kind == CSV_SETUP_NONE || csv_coroconf_is_sample(&old->live.conf) ||
 			(idle && version && old->live.conf.version != version);

@@ -55,8 +55,8 @@ enum csv_err csv_setup_write_migration(const struct csv_migration_conf *m, const
 /* Undoes both, corosync.conf last. For a FOREIGN node it undoes only the second. */
 enum csv_err csv_setup_erase(const struct csv_setup *s, struct csv_why *why);
 
-/* BUSY if a volume of a cluster is mounted. `action` ends the hint: "unmount it before you ACTION". */
-enum csv_err csv_setup_refuse_mounts(struct csv_call *c, const char *action, struct csv_why *why);
+/* BUSY if a volume of a cluster is mounted. The hint is "run csvadm VERB DIR before you ACTION". */
+enum csv_err csv_setup_refuse_mounts(struct csv_call *c, const char *verb, const char *action, struct csv_why *why);
 /*
  * Starts corosync unless the node is FOREIGN, and csvlockd. `old` is the setup before the command changed it. `version` is
  * the config_version that corosync must run with, or 0 for any.

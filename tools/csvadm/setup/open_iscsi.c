@@ -11,6 +11,7 @@
 #include "lib/text/json.h"
 #include "tools/csvadm/node/child.h"
 #include "tools/csvadm/setup/etc.h"
+#include "tools/csvadm/setup/iscsi_renew.h"
 #include "tools/csvadm/setup/multipath.h"
 #include "tools/csvadm/setup/services.h"
 
@@ -134,7 +135,9 @@ enum csv_err csv_open_iscsi_inspect(const char *url, csv_portal_report *report, 
 	for (int i = 0; !err && i < name.nportals; i++) {
 		err = csv_portal_resolve(name.target, name.portal[i], &p, why);
 		if (!err)
-			report(arg, p.host, csv_iscsi_is_logged_in(&p), csv_iscsi_record_has(&p, &accounts));
+			report(arg, &(struct csv_portal_state){ p.host, csv_iscsi_is_logged_in(&p),
+								!csv_iscsi_record_has(&p, &accounts),
+								csv_iscsi_has_old_session(&p, &accounts) });
 	}
 	explicit_bzero(&chap, sizeof(chap));
 	return err;

@@ -17,8 +17,13 @@ enum csv_err csv_open_iscsi_chap_text(const char *url, char **text, struct csv_w
  */
 enum csv_err csv_open_iscsi_attach(struct csv_ledger *l, const char *url, const char *dir, const char *chap_text,
 				   char disk[PATH_MAX]);
-typedef void csv_portal_report(void *arg, const char *host, bool is_logged_in, bool has_accounts);
-/* Reports each portal of the URL. has_accounts: its record agrees with the URL's CHAP file. It changes nothing. */
+struct csv_portal_state {
+	const char *host;
+	bool is_logged_in;
+	bool has_old_record, has_old_session; /* compared with the URL's CHAP file */
+};
+typedef void csv_portal_report(void *arg, const struct csv_portal_state *state);
+/* Reports each portal of the URL, and changes nothing. */
 enum csv_err csv_open_iscsi_inspect(const char *url, csv_portal_report *report, void *arg, struct csv_why *why);
 /* Forgets a volume of the ledger, and undoes what no other volume needs. What is in use stays, with a warning. */
 enum csv_err csv_open_iscsi_detach(struct csv_ledger *l, json_t *volume);
