@@ -8,11 +8,11 @@
 
 #include "lib/base/files.h"
 #include "lib/base/try.h"
-#include "lib/bdev/iscsi_impl.h"
 #include "tools/csvadm/node/child.h"
 #include "tools/csvadm/setup/iscsi_login.h"
 
 #define POLL_MS 300
+#define VALUE_SIZE 257 /* the longest user or secret, and its line break */
 
 static bool is_old(unsigned session, const struct csv_accounts *accounts)
 {
@@ -20,7 +20,7 @@ static bool is_old(unsigned session, const struct csv_accounts *accounts)
 					  { "password", accounts->secret },
 					  { "username_in", accounts->target_user },
 					  { "password_in", accounts->target_secret } };
-	char value[ISCSI_CHAP_SIZE + 1];
+	char value[VALUE_SIZE];
 	bool differs = false;
 
 	for (size_t i = 0; i < sizeof(wanted) / sizeof(wanted[0]); i++) {
