@@ -153,6 +153,9 @@ static void look(struct csv_daemon *d, struct pending *q)
 		forget(q);
 		return;
 	}
+	/* A new csvlockd can have quorum before it has the records against which a request is checked. */
+	if (q->held && !csv_machine_formed(d->machine))
+		return;
 	if (q->expects) {
 		expect_commit(d, p, q);
 		return;
@@ -171,6 +174,12 @@ static void look(struct csv_daemon *d, struct pending *q)
 			forget(q);
 			return;
 		}
+	}
+	/* The machine drops its unsent operations with a state that it discards.  The client acts as after a restart. */
+	if (!q->taken && !q->want && csv_machine_quiet(d->machine)) {
+		csv_peer_end(p);
+		forget(q);
+		return;
 	}
 	h = q->taken || q->want ? csv_ho_find(csv_machine_handoffs(d->machine), q->id) : NULL;
 	if (!h) {

@@ -1,11 +1,16 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
-"""A take-back that comes too late: the destination has died, and another VM has been started on its disks since."""
+"""Restarts during a handoff: of another VM on the disks of a dead destination, and of the source's csvlockd."""
 import errno
+import json
+import signal
+import subprocess
 
 import pytest
 
 from agents import Agent, errno_of
 from commands import adm
+from daemons import kill_pids, lockd_pids, stop_pids
+from harness.wait import PATIENCE_S
 from test_handoff import fails_with
 from test_handoff_volumes import DESTINATION, SOURCE, disks, pair, prepare, status  # noqa: F401
 
@@ -26,3 +31,22 @@ def test_stays_with_the_new_vm(cluster, disks, pair, where, taken):  # noqa: F81
         assert status(cluster, ident)["state"] == "done"
         fails_with(errno.ESTALE, source.pwrite, f"d{taken}", "old", 0)
         assert new.pwrite("disk", "new", 0) == 3
+
+
+def test_a_commit_waits_for_the_state_of_a_restarted_csvlockd(cluster, disks, pair):  # noqa: F811
+    """The new csvlockd has quorum before it has the cluster's state, which a stopped member delays here."""
+    source, other = cluster.node(SOURCE), cluster.node("n3")
+    ident = prepare(cluster, disks, pair[1])
+    member = lockd_pids(other)[1]
+    kill_pids(source, [lockd_pids(source)[1]])
+    stop_pids(other, [member])
+    try:
+        cluster.wait_until("the new csvlockd", lambda: '"quorate": true' in source.run(
+            ["csvadm", "--json", "status"], check=False).stdout, 10, every=0.01)
+        commit = source.popen(["strace", "-qe", "trace=sendmsg,sendto", "csvadm", "--json", "handoff", "commit", ident],
+                              stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        assert all(commit.stderr.readline().startswith("send") for _ in ("greeting", "request"))
+    finally:
+        other.signal([member], signal.SIGCONT)
+    assert json.loads(commit.communicate(timeout=PATIENCE_S)[0]).get("outcome") == "moved"
+    assert pair[1].pwrite("d0", "new", 0) == 3
