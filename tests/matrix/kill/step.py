@@ -20,6 +20,7 @@ from .stage import held_file, hold_at, let_go, stop_file
 from .victims import CERTAIN
 
 DISKS = range(2)
+NO_CSVLOCKD = 5  # the exit code of csvadm
 WRITTEN, WAITING, OWNED, LATE = "acknowledged", "the first write", "owner's", "late one"
 UNFLUSHED = "not flushed"
 WAITING_AT, OWNED_AT, UNFLUSHED_AT = BLOCK, 2 * BLOCK, 3 * BLOCK  # bytes; each write allocates
@@ -154,6 +155,9 @@ class Step:
             self.ident = now["id"]
             if not self.row.gives_up:  # who waits for a lost path is answered when all is over, and takes what is free then
                 self.open_incoming()
+            self.commit = self.csvadm(self.cluster.node(SOURCE), "commit", self.ident)
+        elif now and now["state"] == "prepared" and self.commit and self.place.request == "prepare" \
+                and self.commit.poll() == NO_CSVLOCKD:  # It was still restarting, so nothing has been asked yet.
             self.commit = self.csvadm(self.cluster.node(SOURCE), "commit", self.ident)
         return now if now and now["state"] in ("done", "active") and now["outcome"] else None
 
