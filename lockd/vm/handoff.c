@@ -175,7 +175,7 @@ static void look(struct csv_daemon *d, struct pending *q)
 			return;
 		}
 	}
-	/* The machine drops its unsent operations with a state that it discards.  The client acts as after a restart. */
+	/* The machine drops its queue when it discards its state.  The client then acts as after a restart. */
 	if (!q->taken && !q->want && csv_machine_quiet(d->machine)) {
 		csv_peer_end(p);
 		forget(q);
