@@ -7,6 +7,7 @@ import contextlib
 import json
 import os
 import shutil
+import signal
 import subprocess
 import uuid
 
@@ -123,8 +124,13 @@ class Vm:
         self.node.remove_file(ready)
         child = self.node.popen([*self.prefix, *words], stderr=subprocess.PIPE, text=True)
         self.children.append(child)
-        wait_until(ready, lambda: self.node.listens_at(ready), 30,
-                   dead=lambda: child.poll() is not None and child.stderr.read())
+        wait_until(ready, lambda: self.node.listens_at(ready) or child.poll() is not None, 30)
+        if child.returncode is not None:
+            said = child.stderr.read()
+            # csvlockd can end a QEMU before its socket is seen. Early in its start, QEMU has no handler that says so.
+            if child.returncode == -signal.SIGTERM or "terminating on signal 15" in said:
+                raise ConnectionError(f"{words[0]} has been terminated")
+            raise AssertionError(f"{words[0]} has ended with {child.returncode}: {said}")
 
     def start_tpm(self):
         state = self.storage.tpm
