@@ -102,11 +102,9 @@ FULL_FUZZ   := build/tests/fuzz/test_fuzz_disk
 WITNESSES   := $(TARGET_LIBS) build/bin/lun-witness
 LONG_LOCAL  := $(addprefix tests/local/test_,$(addsuffix .py,freeze memory model online times repair repair_overwritten package checkpoints reload keeper vhd_commands vhd_faults vhd_judges))
 cluster_tests = $(foreach name,$(1),$(or $(wildcard tests/cluster/*/test_$(name).py),$(error no test_$(name).py)))
-# SLOW=0 leaves these out of check-rest. With them, a busy machine would exceed the limit of .ci/run.
-SLOW_CLUSTER := $(call cluster_tests,vm_walk handoff_stops ha_moves libvirt_faults view_migration \
-	libvirt_saved libvirt_chains libvirt_hotplug libvirt_snapshots recipes vm_copies blocked_target \
-	backup_year restore_elsewhere kvm)
-left_out      = $(if $(filter 0,$(SLOW)),$(addprefix --ignore=,$(1)))
+# SLOW=0 leaves the tests in tests/slow out of check-rest and compat.
+REST_PYTEST := $(if $(filter 0,$(SLOW)),pytest-quick,pytest)
+rest_parts   = more-local="$(1):$(LONG_LOCAL)" more-cluster="$(1):tests/cluster -m 'not safety'" guest=$(1):tests/demo
 # UNIT=0 is for those who also run check-rest, which repeats the unit tests under ASan. check then runs only those that
 # do less there. It still compiles the others, because a warning would stop the users of make check.
 FULL_UNIT   := build/tests/unit/test_check_memory build/tests/unit/test_fields
@@ -129,9 +127,7 @@ build-check: build-common
 PARTS_check-rest = clang="cmd:make -s WERROR=-Werror CC=$(CLANG) BUILD=build/clang OPT=-O0 all" \
 	includes=cmd:tools/dev/check-includes style=cmd:tools/dev/check-style lint="cmd:make -s lint" \
 	sim=cmocka:build/tests/sim fuzz="cmocka:build/asan/tests/fuzz $(FULL_FUZZ)" asan-unit=cmocka:build/asan/tests/unit \
-	more-local="pytest:$(LONG_LOCAL)" \
-	more-cluster="pytest:tests/cluster -m 'not safety' $(call left_out,$(SLOW_CLUSTER))" \
-	guest=pytest:tests/demo soak=pytest:tests/soak/test_judges.py
+	$(call rest_parts,$(REST_PYTEST)) soak=pytest:tests/soak/test_judges.py
 build-check-rest: build-common
 	@$(STRICT) tests-sim $(FULL_FUZZ) $(addprefix build/bin/,lock-bench bare-fuse bare-ring virtio-load session-load instant-target) \
 		build/lib/mutex-profile.so
@@ -142,10 +138,7 @@ PARTS_check-all = $(PARTS_check) $(PARTS_check-rest)
 build-check-all build-tests: build-check build-check-rest
 
 # This tree beside the releases, which are built from git history (docs/internals/COMPATIBILITY.md).
-# SLOW=0 leaves out the live clusters with releases before the last one, unless they name a safety rule.
-OLD_COMPAT  := $(patsubst %,tests/compat/test_%.py,0_2_commands 0_2_nodes 0_2_pacemaker 0_2_reload 0_2_setup clones commands \
-	containers mixed_quorum nodes redirect_mixed reload_mixed shared_mixed vm_commands_mixed vms)
-PARTS_compat = compat="pytest:tests/compat $(call left_out,$(OLD_COMPAT))"
+PARTS_compat = compat=$(REST_PYTEST):tests/compat
 # The releases compile in less than half the time without optimization, and these tests measure no speed.
 build-compat: build-product
 	@RELEASE_OPT=-O0 tests/compat/build-release -j$(JOBS)
@@ -187,10 +180,11 @@ release-check:
 		$(filter-out $(RELEASE_PARTS),$(PARTS)); choose from: $(RELEASE_PARTS)))
 	@tests/stages $(foreach part,$(or $(PARTS),$(RELEASE_PARTS)),"make --no-print-directory $(part)")
 
+# What SLOW=0 leaves out of check-rest.
 .PHONY: slow-cluster
 slow-cluster: setup-check-rest
-	@$(MAKE) --no-print-directory build-common
-	@tests/run more-cluster="pytest:$(SLOW_CLUSTER) -m 'not safety'"
+	@$(MAKE) --no-print-directory build-check-rest
+	@tests/run $(call rest_parts,pytest-slow)
 
 # The tests that take a seed, ROUNDS times with a new one. Stops at the first round that fails; SEED=n repeats that round.
 ROUNDS ?= $(if $(SEED),1,10)

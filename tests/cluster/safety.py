@@ -8,7 +8,8 @@ A test names its rules in a comment line above its function and decorators, such
 that begins with `Safety rules of the whole file:` covers all tests of its file.
 
 With rules, the program lists their tests. Otherwise it fails if a test names an unknown rule, if a rule names an
-unknown bug, if `make check` runs no test of a rule, or if no test switches a deliberate bug on.
+unknown bug, if `make check` runs no test of a rule, if tests/slow lists such a test, or if no test switches a
+deliberate bug on.
 """
 import re
 import sys
@@ -61,6 +62,13 @@ def problems():
             yield f"Rule {rule} has no test that `make check` runs."
         yield from (f"Rule {rule} names the bug {bug}, which lib/base/bug.h does not define."
                     for bug in rule_bugs if bug not in bugs)
+    # `make check` selects the safety tests of a cluster file even if tests/slow lists that whole file.
+    slow = {line.partition("[")[0] for line in (TESTS / "slow").read_text().splitlines()}
+    for rule, file, function in tests:
+        covering = {entry for entry in slow if entry.partition("::")[0] == f"tests/{file}"}
+        if function:
+            covering &= {f"tests/{file}::{function}", None if file.startswith("cluster/") else f"tests/{file}"}
+        yield from (f"tests/slow lists {entry}, but .ci/run must run every test of rule {rule}." for entry in covering)
     # These are the sources of the programs that `make check` runs from the build with deliberate bugs.
     sources = [*TESTS.glob("sim/test_*.c"), TESTS / "crash" / "test_crash_bugs.c", TESTS / "unit" / "test_recover.c",
                TESTS / "unit" / "test_iscsi_routes.c", *TESTS.glob("crash/test_crash_*kills.c"),

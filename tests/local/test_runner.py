@@ -83,6 +83,23 @@ def test_a_file_runs_again_on_lio_with_its_own_budget(tree):
     assert re.findall(r"(\w+)  test_both.py", (tree / "tests" / "budgets").read_text()) == ["lio", "usual"]
 
 
+def test_each_test_is_either_quick_or_slow(tree):
+    def names(part):
+        return [test["name"] for test in json.loads((tree / "build" / "times.json").read_text())[part]["tests"]]
+
+    write_test(tree, "whole", "pass")
+    (tree / "test_mixed.py").write_text("import pytest\ndef test_a(): pass\ndef test_a_b(): pass\n"
+                                        "@pytest.mark.parametrize('case', ['x y', 'z'])\ndef test_c(case): pass\n")
+    listed = ["test_mixed.py::test_a", "test_mixed.py::test_c[x y]"]
+    (tree / "tests" / "slow").write_text("\n".join(["# a comment", "", "test_whole.py", *listed]))
+    run(tree, "quick=pytest-quick:.", "slow=pytest-slow:.")
+    assert names("quick") == ["test_mixed.py::test_a_b", "test_mixed.py::test_c[z]"]
+    assert names("slow") == [*listed, "test_whole.py::test_it"]
+
+    (tree / "tests" / "slow").write_text("test_gone.py\ntest_mixed.py::test_gone\ntest_whole.py\n")
+    assert "have: test_gone.py, test_mixed.py::test_gone\n" in run(tree, "quick=pytest-quick:test_mixed.py", code=1)
+
+
 def test_joint_files_are_one_job_in_the_given_order(tree):
     write_test(tree / "tests", "b", "os.environ['SEEN'] = os.environ['CSV_JOINT']")
     write_test(tree / "tests", "a", "assert os.environ['SEEN']")

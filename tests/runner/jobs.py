@@ -12,7 +12,7 @@ import time
 import xml.etree.ElementTree as xml
 from dataclasses import dataclass
 
-from . import BUILD, ROOT, sandbox
+from . import BUILD, ROOT, sandbox, slow
 
 # A job that hangs is a failure. The limit leaves room for a machine that is slow and busy.
 LIMIT_SECONDS = int(os.environ.get("CSV_TEST_SECONDS", "3000"))
@@ -199,15 +199,21 @@ def cmocka_jobs(part, words):
     return [CmockaJob(part, os.path.relpath(program, ROOT)) for program in programs]
 
 
-def pytest_jobs(part, words, target=None):
-    """One job for each file in which pytest selects a test."""
+def pytest_jobs(part, words, target=None, is_slow=None):
+    """One job for each file in which pytest selects a test. is_slow chooses the tests in tests/slow, or the others."""
     done = subprocess.run([*PYTEST, "--collect-only", *shlex.split(words)], cwd=ROOT,
                           env=os.environ | pytest_environment(target),
                           stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     if done.returncode != 0:
         raise PartError(f"pytest cannot collect {words}:\n{done.stdout[-SHOWN:]}")
+    selected = list(itertools.takewhile(bool, done.stdout.splitlines()))
+    if is_slow is not None:
+        listed = slow.entries()
+        if stale := slow.stale(listed, selected):
+            raise PartError(f"tests/slow lists tests that {words} does not have: {', '.join(stale)}")
+        selected = [test for test in selected if bool(listed & slow.names_of(test)) == is_slow]
     files = {}
-    for test in itertools.takewhile(bool, done.stdout.splitlines()):
+    for test in selected:
         files.setdefault(test.partition("::")[0], []).append(test)
     return [PytestJob(part, file, tests, target) for file, tests in files.items()]
 
@@ -220,4 +226,6 @@ def joint_job(part, words):
 
 
 KINDS = {"cmocka": cmocka_jobs, "pytest": pytest_jobs, "pytest-lio": functools.partial(pytest_jobs, target="lio"),
+         "pytest-quick": functools.partial(pytest_jobs, is_slow=False),
+         "pytest-slow": functools.partial(pytest_jobs, is_slow=True),
          "pytest-joint": joint_job, "cmd": lambda part, command: [Job(part, command)]}
