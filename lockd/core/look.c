@@ -10,6 +10,11 @@ bool csv_machine_formed(const struct csv_machine *m)
 	return m->phase == CSV_PHASE_FORMED;
 }
 
+bool csv_machine_awaits_state(const struct csv_machine *m)
+{
+	return !m->has_state && !*m->refused;
+}
+
 unsigned csv_machine_version(const struct csv_machine *m)
 {
 	return m->phase == CSV_PHASE_FORMED ? m->version : 0;

@@ -170,6 +170,8 @@ bool csv_machine_quorate(const struct csv_machine *m);
 /* Version of messages in the view that is formed; 0: there is none. */
 unsigned csv_machine_version(const struct csv_machine *m);
 bool csv_machine_formed(const struct csv_machine *m); /* has state: view formation is through */
+/* The machine has no state yet, or loads another one.  A machine that the group has refused awaits nothing. */
+bool csv_machine_awaits_state(const struct csv_machine *m);
 /* The configuration, less those that were evicted. */
 unsigned csv_machine_members(const struct csv_machine *m, uint32_t *nodeids);
 /*

@@ -24,6 +24,7 @@ struct pending {
 	double asked;		 /* when; ms */
 	struct csv_ho_msg *held; /* not sent yet: this node's handles are not known; else NULL */
 	bool expects;		 /* `held` only announces the commit (csv_commit_expect()) */
+	struct csv_msg *early;	 /* a list or request that waits for the cluster's state; else NULL */
 };
 
 #define ASK_AGAIN_MS 2000.0 /* another node: longer than its answer takes, shorter than anybody waits */
@@ -111,6 +112,7 @@ static void forget(struct pending *q)
 	csv_list_del(&q->link);
 	free(q->want);
 	free(q->held);
+	free(q->early);
 	free(q);
 }
 
@@ -153,7 +155,16 @@ static void look(struct csv_daemon *d, struct pending *q)
 		forget(q);
 		return;
 	}
-	/* A new csvlockd can have quorum before it has the records against which a request is checked. */
+	if (q->early) {
+		if (!csv_machine_awaits_state(d->machine)) {
+			struct csv_msg msg = *q->early;
+
+			forget(q);
+			csv_handoff_admin(p, &msg);
+		}
+		return;
+	}
+	/* The view that is being formed may replace the records against which a request is checked. */
 	if (q->held && !csv_machine_formed(d->machine))
 		return;
 	if (q->expects) {
@@ -429,10 +440,32 @@ static void on_list(struct csv_peer *p, const struct csv_msg *msg)
 		finish(p, msg->seq);
 }
 
+/* A new csvlockd has no records until it has the cluster's state.  Its clients would conclude that no VM migrates. */
+static void await_state(struct csv_peer *p, const struct csv_msg *msg)
+{
+	struct pending *q = calloc(1, sizeof(*q));
+
+	CSV_ASSERT(q);
+	/* A client that asks again has given up its earlier question. */
+	csv_list_each_safe(struct pending, earlier, &pendings, link) {
+		if (earlier->early && earlier->peer == p->id)
+			forget(earlier);
+	}
+	q->peer = p->id;
+	q->early = malloc(sizeof(*msg));
+	CSV_ASSERT(q->early);
+	*q->early = *msg;
+	csv_list_push_back(&pendings, &q->link);
+}
+
 bool csv_handoff_admin(struct csv_peer *p, const struct csv_msg *msg)
 {
 	if (msg->type != CSV_MSG_HO_FILE && msg->type != CSV_MSG_HO_REQUEST && msg->type != CSV_MSG_HO_LIST)
 		return false;
+	if (p->daemon->machine && msg->type != CSV_MSG_HO_FILE && csv_machine_awaits_state(p->daemon->machine)) {
+		await_state(p, msg);
+		return true;
+	}
 	if (!p->daemon->machine)
 		csv_peer_error(p, msg->seq, CSV_NOCLUSTER, "corosync does not run on this node");
 	else if (msg->type == CSV_MSG_HO_FILE)

@@ -33,8 +33,14 @@ def test_stays_with_the_new_vm(cluster, disks, pair, where, taken):  # noqa: F81
         assert new.pwrite("disk", "new", 0) == 3
 
 
-def test_a_commit_waits_for_the_state_of_a_restarted_csvlockd(cluster, disks, pair):  # noqa: F811
+def test_requests_wait_for_the_state_of_a_restarted_csvlockd(cluster, disks, pair):  # noqa: F811
     """The new csvlockd has quorum before it has the cluster's state, which a stopped member delays here."""
+    def ask(*words):
+        command = source.popen(["strace", "-qe", "trace=sendmsg,sendto", "csvadm", "--json", "handoff", *words],
+                               stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        assert all(command.stderr.readline().startswith("send") for _ in ("greeting", "request"))
+        return command
+
     source, other = cluster.node(SOURCE), cluster.node("n3")
     ident = prepare(cluster, disks, pair[1])
     member = lockd_pids(other)[1]
@@ -43,10 +49,10 @@ def test_a_commit_waits_for_the_state_of_a_restarted_csvlockd(cluster, disks, pa
     try:
         cluster.wait_until("the new csvlockd", lambda: '"quorate": true' in source.run(
             ["csvadm", "--json", "status"], check=False).stdout, 10, every=0.01)
-        commit = source.popen(["strace", "-qe", "trace=sendmsg,sendto", "csvadm", "--json", "handoff", "commit", ident],
-                              stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-        assert all(commit.stderr.readline().startswith("send") for _ in ("greeting", "request"))
+        asked = [ask("status"), ask("status", ident), ask("commit", ident)]
     finally:
         other.signal([member], signal.SIGCONT)
-    assert json.loads(commit.communicate(timeout=PATIENCE_S)[0]).get("outcome") == "moved"
+    listed, shown, committed = (json.loads(command.communicate(timeout=PATIENCE_S)[0]) for command in asked)
+    assert ident in [handoff["id"] for handoff in listed["handoffs"]] and shown.get("id") == ident
+    assert committed.get("outcome") == "moved"
     assert pair[1].pwrite("d0", "new", 0) == 3
