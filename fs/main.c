@@ -271,7 +271,7 @@ static int mount_and_run(struct csv_mount *m, const struct csv_mount_opts *opts,
 		err = csv_mount_open(m, opts, &csv_keeper_ops, &why);
 	if (err == CSV_OK) {
 		err = csv_mount_still_wanted(m)
-			  ? csv_session_open(m, &why)
+			  ? csv_session_open(m, csv_mount_is_down(m), &why)
 			  : csv_fail(&why, CSV_NOENT, "", "%s is not to be mounted any more", opts->dir);
 		if (err != CSV_OK)
 			csv_mount_close(m);

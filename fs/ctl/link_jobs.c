@@ -92,7 +92,8 @@ static void send_status(struct csv_link *l, uint64_t seq)
 	pthread_mutex_unlock(&l->lock);
 	if (up && !leaving)
 		csv_mount_status(l->m, &msg.volume);
-	else
+	/* A script that has waited for "online" uses the directory at once. */
+	if (!up || leaving || (!l->m->visible && !l->m->resumed && !strcmp(msg.volume.state, "online")))
 		brief_status(l->m, leaving, &msg.volume);
 	pthread_mutex_lock(&l->lock);
 	msg.volume.cluster_msgs_sent = l->sent;

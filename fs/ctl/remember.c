@@ -188,12 +188,16 @@ void csv_mount_forget(struct csv_mount *m)
 	pthread_mutex_unlock(&lock);
 }
 
-bool csv_mount_still_wanted(const struct csv_mount *m)
+bool csv_mount_is_down(const struct csv_mount *m)
 {
 	struct csv_mountfile *f = malloc(sizeof(*f));
-	bool wanted = !getenv("CSV_REMOUNT") ||
-		      (f && csv_mountfile_read(m->opts.run_dir, m->opts.dir, f) == CSV_OK && !csv_mountfile_served(f));
+	bool down = f && csv_mountfile_read(m->opts.run_dir, m->opts.dir, f) == CSV_OK && !csv_mountfile_served(f);
 
 	free(f);
-	return wanted;
+	return down;
+}
+
+bool csv_mount_still_wanted(const struct csv_mount *m)
+{
+	return !getenv("CSV_REMOUNT") || csv_mount_is_down(m);
 }

@@ -18,6 +18,8 @@ bool csv_mount_read_file(const struct csv_mount *m, struct csv_mountfile *f);
 /* Notes that this process is about to exit so that the volume is mounted again.  False as above. */
 bool csv_mount_note_mend(struct csv_mount *m, unsigned mends);
 void csv_mount_forget(struct csv_mount *m);
+/* The directory has the file of an earlier mount, which no process serves. */
+bool csv_mount_is_down(const struct csv_mount *m);
 /* False: csvlockd has begun this mount, and somebody has given it up since. */
 bool csv_mount_still_wanted(const struct csv_mount *m);
 

@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "fs/ctl/volume.h"
+#include "fs/fuse/dead_mount.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/session.h"
 #include "fs/fuse/slot.h"
@@ -153,22 +154,26 @@ enum csv_err csv_session_adopt(struct csv_mount *m, int fd, struct csv_why *why)
 					  : csv_fail(why, CSV_INTERNAL, "", "libfuse cannot take the mount over");
 }
 
-enum csv_err csv_session_open(struct csv_mount *m, struct csv_why *why)
+enum csv_err csv_session_open(struct csv_mount *m, bool replaces, struct csv_why *why)
 {
-	int fd;
+	int fd, bare, error;
 
 	m->se = new_session(m);
 	if (!m->se)
 		return csv_fail(why, CSV_INTERNAL, "", "libfuse cannot make a session");
+	bare = replaces ? csv_dead_mount_detach(m->opts.dir) : -1;
 	fd = mount_fuse(&m->opts);
+	error = errno;
+	csv_dead_mount_replaced(bare);
 	if (fd < 0) {
-		enum csv_err err = csv_fail(why, csv_err_from_errno(errno),
+		enum csv_err err = csv_fail(why, csv_err_from_errno(error),
 					    "see whether it is a directory, and whether you may mount there",
-					    "cannot mount on %s: %s", m->opts.dir, strerror(errno));
+					    "cannot mount on %s: %s", m->opts.dir, strerror(error));
 
 		csv_session_close(m);
 		return err;
 	}
+	m->visible = true;
 	if (attach(m->se, fd))
 		return CSV_OK;
 	csv_session_close(m);

@@ -5,8 +5,8 @@
 
 #include "fs/mount.h"
 
-/* Step 6 of fs/mount.h. */
-enum csv_err csv_session_open(struct csv_mount *m, struct csv_why *why);
+/* Step 6 of fs/mount.h.  `replaces`: a dead mount on the directory is detached. */
+enum csv_err csv_session_open(struct csv_mount *m, bool replaces, struct csv_why *why);
 /* The same for a mount that exists; takes its open /dev/fuse. */
 enum csv_err csv_session_adopt(struct csv_mount *m, int fd, struct csv_why *why);
 int csv_session_fd(const struct csv_mount *m); /* its /dev/fuse */

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * A csvfs that dies leaves a dead mount (ENOTCONN for everybody) and its file (lib/host/mountfile.h).  Its end is seen
- * by a pidfd; then, after 1, 2, 4 ... 60 s, a child takes the dead mount away and becomes csvfs with the same
- * arguments, until one of them works or the file is gone: csvadm umount gives the mount up.  A csvlockd that starts
+ * by a pidfd; then, after 1, 2, 4 ... 60 s, a child becomes csvfs with the same arguments, which replaces the dead
+ * mount, until one of them works or the file is gone: csvadm umount gives the mount up.  A csvlockd that starts
  * looks at all files.  A csvfs that is fenced exits on purpose when it can be replaced (fs/ctl/mend.c).
  *
  * The child, because nothing here may touch the mount or the LUN (L5).  The old slot is recovered as any other: the
@@ -16,7 +16,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mount.h>
 #include <sys/statfs.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -35,7 +34,6 @@
 #define PAUSE_MAX_S 60u
 #define LIVED_S 60 /* a csvfs that lived so long has not died of its start */
 #define FUSE_MAGIC 0x65735546
-#define STACKED_MAX 16 /* dead mounts on one directory */
 #define ANSWER_MAX 1024
 #define KILLER_MS 60000u
 
@@ -88,16 +86,12 @@ static void end_lost_vms(const struct csv_mountfile *f)
 	close(root);
 }
 
-static void take_away(const char *dir, int ready)
+static void check_directory(const char *dir, int ready)
 {
-	struct statfs st;
+	struct statfs st = { 0 };
 
-	for (int i = 0; statfs(dir, &st); i++) {
-		if (errno != ENOTCONN || i == STACKED_MAX)
-			give_up(ready, "%s: %s", dir, strerror(errno));
-		if (umount2(dir, MNT_DETACH | UMOUNT_NOFOLLOW))
-			give_up(ready, "the dead mount on %s cannot be taken away: %s", dir, strerror(errno));
-	}
+	if (statfs(dir, &st) && errno != ENOTCONN)
+		give_up(ready, "%s: %s", dir, strerror(errno));
 	if (st.f_type == FUSE_MAGIC)
 		give_up(ready, "another filesystem is mounted on %s", dir);
 }
@@ -111,7 +105,7 @@ __attribute__((noreturn)) static void child(struct remount *r, int ready)
 
 	setpgid(0, 0);
 	end_lost_vms(f);
-	take_away(f->dir, ready);
+	check_directory(f->dir, ready);
 	csv_find_program("csvfs", path);
 	dup2(null, 0);
 	dup2(null, 1);
@@ -408,7 +402,7 @@ static void send_state(struct csv_peer *p, uint64_t seq, const struct remount *r
 	else if (r->attempt.pid)
 		snprintf(v->reason, sizeof(v->reason), "csvfs %s and is being started again", what);
 	else
-		snprintf(v->reason, sizeof(v->reason), "csvfs %s; started again in %ld s%s%.70s", what,
+		snprintf(v->reason, sizeof(v->reason), "csvfs %s; next start in %ld s%s%.74s", what,
 			 wait > 0 ? wait : 0, *r->why ? ": " : "", r->why);
 	v->since_sec = r->since;
 	v->slot = r->file.slot;

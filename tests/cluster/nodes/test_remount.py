@@ -3,12 +3,13 @@
 import ctypes
 import os
 import signal
+import subprocess
 
 from agents import Agent, Recorder, errno_of
 from commands import adm, findings, volume
 from daemons import kill_pids, kill_program, pid_of, server_at
 from harness import csvfs
-from harness.instance import MOUNT_POINT
+from harness.instance import BIN, MOUNT_POINT
 from records import RECORDS, SIZE, SLOTS
 from takeover import rejoined
 
@@ -69,6 +70,44 @@ def test_status_while_it_is_down(cluster):
     assert down["state"] == "down" and down["mount"] == MOUNT_POINT and down["uuid"] == before["uuid"]
     cluster.net_heal("n1")
     wait_back(cluster, node, before)
+
+
+def test_nothing_is_written_below_the_mount_point(cluster):
+    """A program creates a file again and again: through attempts that fail, and while the new mount takes the place."""
+    node, name = cluster.node("n1"), f"{MOUNT_POINT}/created"
+    before = volume(node)
+    script = ("import os, sys, time\nwhile not time.sleep(0.0001):\n"
+              "    try: file = os.open(sys.argv[1], os.O_CREAT)\n    except OSError: continue\n"
+              "    sys.exit(os.fstat(file).st_dev == os.stat('/run').st_dev)")
+    cluster.lun_cut("n1")
+    kill_program(node, "csvfs")
+    with node.popen(["/usr/bin/python3", "-c", script, name]) as creator:
+        try:
+            cluster.wait_until("an attempt to fail", lambda: "iSCSI" in (volume(node).get("reason") or ""), BACK_S)
+            cluster.lun_heal("n1")
+            wait_back(cluster, node, before)
+            assert creator.wait(BACK_S) == 0
+        finally:
+            creator.kill()
+    node.run(["rm", name])
+    node.run(["csvadm", "umount", MOUNT_POINT])
+    node.run(["mkdir", f"{MOUNT_POINT}/bare"])  # The bare directory is as it was.
+    assert node.run(["ls", MOUNT_POINT]).stdout == "bare\n"
+    node.run(["rmdir", f"{MOUNT_POINT}/bare"])
+    csvfs.mount(node, cluster.lun)
+
+
+def test_a_volume_is_online_only_when_its_directory_is_mounted(cluster):
+    node = cluster.node("n1")
+    node.run(["csvadm", "umount", MOUNT_POINT])
+    late = ["strace", "-qe", "trace=mount", "-e", "inject=mount:delay_enter=2s:when=1"]
+    with node.popen([*late, BIN / "csvfs", cluster.lun, MOUNT_POINT, "-f", "-o", csvfs.mount_options(node)],
+                    stdin=subprocess.DEVNULL) as child:
+        csvfs.wait_online(node)
+        was_mounted = node.mounted(MOUNT_POINT)
+        cluster.wait_until("the mount", lambda: node.mounted(MOUNT_POINT), 20)
+        node.run(["csvadm", "umount", MOUNT_POINT])
+    assert was_mounted and child.returncode == 0
 
 
 def test_csvlockd_restarted_meanwhile(cluster):
