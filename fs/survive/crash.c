@@ -130,7 +130,7 @@ void crash_announce(const struct reload_head *head, const struct csv_mount *m)
 /*
  * A target that is starting may not have its LUNs yet.  A disk without a path fails in many ways, and stays busy for as
  * long as the kernel holds a request of the dead process.  A conflict comes from a move of tgt's reservation that has
- * begun after the open (lib/scsi/pr_moving.c).
+ * begun after the open (lib/scsi/pr_moving.c).  An administrator can correct a refused login or a bad CHAP file.
  */
 static bool is_path_error(enum csv_err err, const struct csv_mount *m)
 {
@@ -140,7 +140,8 @@ static bool is_path_error(enum csv_err err, const struct csv_mount *m)
 		return err == CSV_UNREACH;
 	if (!strncmp(m->opts.lun, "/dev/", strlen("/dev/")))
 		return err == CSV_NOENT || err == CSV_IO || err == CSV_BUSY;
-	return !strncmp(m->opts.lun, "iscsi://", strlen("iscsi://")) && (err == CSV_NOENT || err == CSV_TIMEOUT);
+	return !strncmp(m->opts.lun, "iscsi://", strlen("iscsi://")) &&
+	       (err == CSV_NOENT || err == CSV_TIMEOUT || err == CSV_ACCESS || err == CSV_INVAL);
 }
 
 /*

@@ -22,6 +22,7 @@
 #define FORM "write two lines into it, user = USER and secret = SECRET, and set mode 0600"
 #define BLANKS " \t"
 #define ISCSID_PREFIX "node.session.auth."
+#define ISCSID_METHOD ISCSID_PREFIX "authmethod"
 
 enum field { USER, SECRET, TARGET_USER, TARGET_SECRET, BARE };
 
@@ -109,6 +110,8 @@ static void split(struct lines *l)
 
 		line = csv_text_trim(line);
 		if (!*line || *line == '#' || (*line == ';' && !l->literal))
+			continue;
+		if (!strncasecmp(line, ISCSID_METHOD, strlen(ISCSID_METHOD)))
 			continue;
 		field = field_of(line, &value);
 		if (field != BARE && !l->value[field]) {

@@ -17,6 +17,7 @@
 #include "csv/limits.h"
 #include "csv/timeouts.h"
 #include "lib/base/bug.h"
+#include "lib/base/log.h"
 #include "lib/bdev/iscsi_impl.h"
 #include "lib/scsi/lun.h"
 #include "lib/scsi/pr.h"
@@ -181,14 +182,34 @@ static bool carries_frames(struct iscsi_dev *d)
 	return found == ISCSI_FRAMES_PASS;
 }
 
+/* The state's reason has no room for the whole error, so the log gets that. */
+static void explain_refusal(struct iscsi_dev *d, const struct csv_why *why)
+{
+	char reason[160] = "the target refuses this node's login";
+
+	if (d->refusal_told)
+		return;
+	d->refusal_told = true;
+	csv_warn("%s; %s", why->text, why->hint);
+	if (*d->name.chap)
+		snprintf(reason, sizeof(reason), "the login at the target fails; check /etc/csvfs/chap/%s",
+			 d->name.chap);
+	csv_guard_explain(&d->guard, reason, !d->route.relayed);
+}
+
 /* One login at one portal and, if it succeeds, steps 3 to 5. */
 static enum csv_guard_outcome try_portal(struct iscsi_dev *d, int portal, uint64_t deadline)
 {
 	uint64_t until = csv_mono_ms() + ISCSI_LOGIN_MS;
 	enum csv_guard_outcome v;
+	struct csv_why why;
 	enum csv_err err;
 
-	if (csv_iscsi_login(d, portal, until < deadline ? until : deadline, NULL) != CSV_OK)
+	csv_why_init(&why);
+	err = csv_iscsi_login(d, portal, until < deadline ? until : deadline, &why);
+	if (err == CSV_ACCESS)
+		explain_refusal(d, &why);
+	if (err != CSV_OK)
 		return CSV_GUARD_LOST;
 	err = csv_iscsi_probe_again(d);
 	if (err == CSV_IDENTITY)
@@ -290,6 +311,7 @@ void csv_iscsi_come_back(struct iscsi_dev *d)
 	char reason[160];
 
 	d->first_portal = 0;
+	d->refusal_told = false;
 	d->check = d->conflicted = false; /* the way back includes the check */
 	d->conflict_ms = d->checks = 0;
 	if (csv_guard_give_up_if_ownerless(&d->guard))

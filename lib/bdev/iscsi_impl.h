@@ -226,6 +226,7 @@ struct iscsi_dev {
 	bool conflicted;            /* a command was refused since the last check began */
 	uint64_t conflict_ms;       /* first conflict since a write, or what was refused, went through; 0: none */
 	unsigned checks;            /* that were made since then */
+	bool refusal_told;          /* a refused login has been logged in this pause */
 	bool nop_out;               /* a ping is under way */
 	bool unknown_writes;        /* the last loss left writes of unknown fate */
 	struct iscsi_route route;

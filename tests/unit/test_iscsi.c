@@ -195,6 +195,7 @@ static void test_chap(void **state)
 		{ "array", "joe\nverysecret123\n" },
 		{ "array", "joe verysecret123\n" },
 		{ "array", "\xef\xbb\xbf  USER = \"joe\"\r\n; old\r\n\tSecret = 'verysecret123' # since May\r\n" },
+		{ "array", "node.session.auth.authmethod = CHAP\nuser = joe\nsecret = verysecret123\n" },
 		{ "array", "node.session.auth.username = joe\nnode.session.auth.password = verysecret123\n" },
 		{ "array", "joe \"verysecret123\" ; since May\n" },
 		{ "joe", "\xef\xbb\xbf\"verysecret123\"\r\n" },

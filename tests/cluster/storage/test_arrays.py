@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """A volume on an array that is unlike tgtd: CHAP, ALUA, no SYNCHRONIZE CACHE (16). All through csvadm and the mount."""
 import json
+import re
 import signal
 import subprocess
 from pathlib import Path
@@ -9,10 +10,12 @@ import pytest
 
 from agents import Agent
 from commands import adm, refused
+from daemons import crash, server_at
 from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT
 
 POINT = "/run/csv/array"
+CHAP = "/etc/csvfs/chap/san"
 FIRST, SECOND = 4001, 4002
 STANDBY = "status=2 sense=7202040b00000000"
 INVALID_OPCODE = "status=2 sense=7205200000000000"
@@ -58,36 +61,84 @@ def mount(node, lun):
     csvfs.csvadm(node, ["mount", lun, POINT, "-o", f"lock=cpg,node={node.name},log={node.dir}/csvfs-array.log"])
 
 
-def test_chap_as_documented(cluster, node):
+def write_secret(node, secret):
+    node.run(["install", "-D", "-m", "600", "/dev/stdin", CHAP], input=f"user = hypervisors\nsecret = {secret}\n")
+
+
+@pytest.fixture
+def set_secret(cluster, node):
+    """Makes the target ask for this secret. The second account keeps it asking while the first is replaced."""
+    def account(verb, user, *words, check=True):
+        cluster.target.tgtadm(["--op", verb, "--mode", "account", "--user", user, *words], check=check)
+
+    def change(secret, user="hypervisors"):
+        account("delete", user, check=False)
+        account("new", user, "--password", secret)
+        cluster.target.admin("bind", "account", "--user", user)
+
+    csvfs.csvadm(node, ["umount", MOUNT_POINT])
+    change("nobody-has-this", "second")
+    yield change
+    for user in ("hypervisors", "second"):
+        account("delete", user, check=False)
+    node.remove_file(CHAP)
+    unmount(node)
+
+
+def test_chap_as_documented(cluster, node, set_secret):
     lun = cluster.instance.lun_url(2)
-    account = ["--user", "hypervisors"]
-    cluster.target.tgtadm(["--op", "new", "--mode", "account", *account, "--password", "a-long-secret"])
-    cluster.target.admin("bind", "account", *account)
-    try:
-        refused(node, 1, *format_words(cluster, lun), parts=("requires CHAP", "/etc/csvfs/chap/NAME"))
-        node.run(["install", "-D", "-m", "600", "/dev/stdin", "/etc/csvfs/chap/san"],
-                 input="user = hypervisors\nsecret = a-long-secret\n")
-        adm(node, *format_words(cluster, f"{lun}?chap=san"))
-        mount(node, f"{lun}?chap=san")
-        node.run(["sh", "-c", 'echo text >"$0" && sync "$0"', f"{POINT}/file"])
-        unmount(node)
-        mount(node, f"{lun}?chap=san")
-        assert node.run(["cat", f"{POINT}/file"]).stdout == "text\n"
-        # The secret changes under the mount, and the connection breaks later.
-        csvfs.csvadm(node, ["umount", MOUNT_POINT])
-        cluster.target.tgtadm(["--op", "delete", "--mode", "account", *account])
-        cluster.target.tgtadm(["--op", "new", "--mode", "account", *account, "--password", "a-newer-secret"])
-        cluster.target.admin("bind", "account", *account)
-        node.run(["sed", "-i", "s/a-long/a-newer/", "/etc/csvfs/chap/san"])
+    set_secret("a-long-secret")
+    refused(node, 1, *format_words(cluster, lun), parts=("requires CHAP", "/etc/csvfs/chap/NAME"))
+    write_secret(node, "a-long-secret")
+    adm(node, *format_words(cluster, f"{lun}?chap=san"))
+    mount(node, f"{lun}?chap=san")
+    node.run(["sh", "-c", 'echo text >"$0" && sync "$0"', f"{POINT}/file"])
+    unmount(node)
+    mount(node, f"{lun}?chap=san")
+    assert node.run(["cat", f"{POINT}/file"]).stdout == "text\n"
+    # The secret changes under the mount, and the connection breaks after each step.
+    for step in (lambda: node.remove_file(CHAP), lambda: write_secret(node, "a-newer-secret"),
+                 lambda: set_secret("a-newer-secret")):
+        step()
         cluster.target.end_connections(node)
         node.run(["sh", "-c", 'echo more >>"$0" && sync "$0"', f"{POINT}/file"])
-        assert node.run(["cat", f"{POINT}/file"]).stdout == "text\nmore\n"
-        unmount(node)
-        adm(node, *format_words(cluster, f"{lun}?chap=san"), "--force", "--takeover")  # tgt keeps a lost session's key.
-    finally:
-        cluster.target.tgtadm(["--op", "delete", "--mode", "account", *account])
-        node.remove_file("/etc/csvfs/chap/san")
-        unmount(node)
+    assert node.run(["cat", f"{POINT}/file"]).stdout == "text\nmore\nmore\nmore\n"
+    unmount(node)
+    adm(node, *format_words(cluster, f"{lun}?chap=san"), "--force", "--takeover")  # tgt keeps a lost session's key.
+
+
+def test_a_mount_waits_for_a_forgotten_secret(cluster, node, set_secret):
+    """So does the successor of a crashed csvfs, also while the file is empty or can be read by others."""
+    lun, log = f"{cluster.instance.lun_url(2)}?chap=san", node.dir / "csvfs-array.log"
+    set_secret("first-long-secret")
+    write_secret(node, "first-long-secret")
+    adm(node, *format_words(cluster, lun), "--force", "--takeover")
+    mount(node, lun)
+    with Agent(node) as guest:
+        guest.open("disk", f"{POINT}/disk.raw", "O_RDWR|O_CREAT")
+        set_secret("second-long-secret")
+        cluster.target.end_connections(node)
+        cluster.wait_until("the status to name the secret",
+                           lambda: CHAP in (adm(node, "status")["volumes"][0]["reason"] or ""), 30)
+        assert f"refuses the CHAP account in {CHAP}" in log.read_text()
+        write_secret(node, "second-long-secret")
+        guest.pwrite("disk", "0", 0)
+
+        mistakes = [lambda: node.run(["chmod", "644", CHAP]), lambda: node.run(["truncate", "-s0", CHAP]),
+                    lambda: write_secret(node, "first-long-secret")]
+        for number, mistake in enumerate(mistakes, 1):
+            mistake()
+            before = len(log.read_text())
+            crash(node, server_at(node, POINT))
+            said = cluster.wait_until("the successor's decision", lambda: re.search(
+                "the restart waits for the LUN|cannot continue", log.read_text()[before:]), 30)
+            assert said[0] != "cannot continue"
+            write_secret(node, "second-long-secret")
+            guest.pwrite("disk", str(number), number)
+        guest.fsync("disk")
+    assert node.run(["cat", f"{POINT}/disk.raw"]).stdout == "0123"
+    unmount(node)
+    adm(node, *format_words(cluster, lun), "--force", "--takeover")
 
 
 def test_lun_check_agrees_with_format(cluster, node, proxy):
