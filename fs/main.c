@@ -270,8 +270,10 @@ static int mount_and_run(struct csv_mount *m, const struct csv_mount_opts *opts,
 	if (err == CSV_OK)
 		err = csv_mount_open(m, opts, &csv_keeper_ops, &why);
 	if (err == CSV_OK) {
-		err = csv_mount_still_wanted(m)
-			  ? csv_session_open(m, csv_mount_is_down(m), &why)
+		bool down = csv_mount_is_down(m); /* If csvlockd began this mount, somebody may have given it up. */
+
+		err = down || !getenv("CSV_REMOUNT")
+			  ? csv_session_open(m, down, &why)
 			  : csv_fail(&why, CSV_NOENT, "", "%s is not to be mounted any more", opts->dir);
 		if (err != CSV_OK)
 			csv_mount_close(m);

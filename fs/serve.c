@@ -134,8 +134,8 @@ static enum csv_err serve(struct csv_mount *m, struct csv_mend *mend)
 		csv_volops_spread(m->volops);
 	err = csv_reload_serve(m, ticker_switch, &t);
 	attr_cache_stop(m);
-	atomic_store(&m->stopping, true);
-	csv_mount_forget(m); /* whatever becomes of us from here on, nobody wants it back */
+	if (atomic_exchange(&m->stopping, true) || err == CSV_OK)
+		csv_mount_forget(m); /* whatever becomes of us from here on, nobody wants it back */
 	ticker_stop(&t);
 	relation_expect_scan(m, false);
 	csv_volops_stop(m->volops);			  /* what waits for the end of a freeze of ours goes on */

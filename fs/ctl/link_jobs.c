@@ -71,6 +71,13 @@ static void brief_status(struct csv_mount *m, bool leaving, struct csv_msg_volum
 	snprintf(v->reason, sizeof(v->reason), "%s", leaving ? "being unmounted" : "being mounted");
 }
 
+/* A script that has waited for one of these states uses the directory at once. */
+static bool says_usable(const struct csv_msg_volume *v)
+{
+	return !strcmp(v->state, csv_volume_state_name(CSV_VOL_ONLINE)) ||
+	       !strcmp(v->state, csv_volume_state_name(CSV_VOL_REDIRECTED));
+}
+
 static void send_fence_status(struct csv_link *l, uint64_t seq)
 {
 	struct csv_msg msg = { .type = CSV_MSG_STATUS_FENCE, .seq = seq };
@@ -92,8 +99,7 @@ static void send_status(struct csv_link *l, uint64_t seq)
 	pthread_mutex_unlock(&l->lock);
 	if (up && !leaving)
 		csv_mount_status(l->m, &msg.volume);
-	/* A script that has waited for "online" uses the directory at once. */
-	if (!up || leaving || (!l->m->visible && !l->m->resumed && !strcmp(msg.volume.state, "online")))
+	if (!up || leaving || (!l->m->visible && !l->m->resumed && says_usable(&msg.volume)))
 		brief_status(l->m, leaving, &msg.volume);
 	pthread_mutex_lock(&l->lock);
 	msg.volume.cluster_msgs_sent = l->sent;

@@ -196,8 +196,3 @@ bool csv_mount_is_down(const struct csv_mount *m)
 	free(f);
 	return down;
 }
-
-bool csv_mount_still_wanted(const struct csv_mount *m)
-{
-	return !getenv("CSV_REMOUNT") || csv_mount_is_down(m);
-}

@@ -20,8 +20,6 @@ bool csv_mount_note_mend(struct csv_mount *m, unsigned mends);
 void csv_mount_forget(struct csv_mount *m);
 /* The directory has the file of an earlier mount, which no process serves. */
 bool csv_mount_is_down(const struct csv_mount *m);
-/* False: csvlockd has begun this mount, and somebody has given it up since. */
-bool csv_mount_still_wanted(const struct csv_mount *m);
 
 /* ctl/same_lun.c.  FOREIGN: the directory's line in /etc/fstab, or the mount that this one replaces, had another LUN. */
 enum csv_err csv_mount_check_lun(const struct csv_mount *m, struct csv_why *why);

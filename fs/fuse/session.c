@@ -18,13 +18,14 @@
 #include <unistd.h>
 
 #include "fs/ctl/volume.h"
-#include "fs/fuse/dead_mount.h"
 #include "fs/fuse/ops.h"
 #include "fs/fuse/session.h"
 #include "fs/fuse/slot.h"
 #include "fs/fuse/sync.h"
 #include "fs/fuse/wire.h"
 #include "lib/base/log.h"
+#include "lib/host/dead_mount.h"
+#include "lib/host/mountfile.h"
 
 #define MAX_IO SLOT_DATA_MAX
 #define MAX_BACKGROUND 1024u	 /* above the sum of the guests' queue depths (U2) */
@@ -156,23 +157,23 @@ enum csv_err csv_session_adopt(struct csv_mount *m, int fd, struct csv_why *why)
 
 enum csv_err csv_session_open(struct csv_mount *m, bool replaces, struct csv_why *why)
 {
-	int fd, bare, error;
+	int fd;
 
 	m->se = new_session(m);
 	if (!m->se)
 		return csv_fail(why, CSV_INTERNAL, "", "libfuse cannot make a session");
-	bare = replaces ? csv_dead_mount_detach(m->opts.dir) : -1;
+	if (replaces)
+		csv_dead_mount_detach(m->opts.dir);
 	fd = mount_fuse(&m->opts);
-	error = errno;
-	csv_dead_mount_replaced(bare);
 	if (fd < 0) {
-		enum csv_err err = csv_fail(why, csv_err_from_errno(error),
+		enum csv_err err = csv_fail(why, csv_err_from_errno(errno),
 					    "see whether it is a directory, and whether you may mount there",
-					    "cannot mount on %s: %s", m->opts.dir, strerror(error));
+					    "cannot mount on %s: %s", m->opts.dir, strerror(errno));
 
 		csv_session_close(m);
 		return err;
 	}
+	csv_dead_mount_unlock(m->opts.dir);
 	m->visible = true;
 	if (attach(m->se, fd))
 		return CSV_OK;
@@ -187,6 +188,7 @@ int csv_session_fd(const struct csv_mount *m)
 
 void csv_session_close(struct csv_mount *m)
 {
+	struct csv_mountfile file;
 	struct pollfd connection;
 	bool mounted;
 
@@ -197,6 +199,7 @@ void csv_session_close(struct csv_mount *m)
 	mounted = connection.fd >= 0 && poll(&connection, 1, 0) == 0;
 	fuse_session_destroy(m->se); /* first, so that the unmount does not wait for an answer from us */
 	m->se = NULL;
-	if (mounted)
+	/* If the mount has a file, csvlockd replaces it.  Until then it keeps programs out of the bare directory. */
+	if (mounted && csv_mountfile_read(m->opts.run_dir, m->opts.dir, &file) != CSV_OK)
 		umount2(m->opts.dir, MNT_DETACH | UMOUNT_NOFOLLOW);
 }

@@ -1,13 +1,16 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvfs dies, its node does not: csvlockd mounts the volume again, without anybody's hand."""
+import contextlib
 import ctypes
 import os
 import signal
 import subprocess
 
+import pytest
+
 from agents import Agent, Recorder, errno_of
 from commands import adm, findings, volume
-from daemons import kill_pids, kill_program, pid_of, server_at
+from daemons import kill_pids, kill_program, lockd_pids, pid_of, server_at, wait_gone
 from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT
 from records import RECORDS, SIZE, SLOTS
@@ -26,6 +29,26 @@ def is_back(node, before):
 def wait_back(cluster, node, before):
     cluster.wait_until(f"the mount of {node.name} to come back", lambda: is_back(node, before), BACK_S)
     server_at(node, MOUNT_POINT)  # The process that has started it is named csvfs too, and ends a moment later.
+
+
+@contextlib.contextmanager
+def traced(node, pid, *options):
+    """strace injects a fault into a running process and its new children."""
+    with node.popen(["strace", "-f", "-o", "/dev/null", "-p", str(pid), *options], stderr=subprocess.PIPE,
+                    text=True) as strace:
+        try:
+            assert "attached" in strace.stderr.readline()
+            yield
+        finally:
+            strace.terminate()
+
+
+def check_bare_directory(node):
+    """It is empty and writable again."""
+    node.run(["csvadm", "umount", MOUNT_POINT])
+    node.run(["mkdir", f"{MOUNT_POINT}/bare"])
+    assert node.run(["ls", MOUNT_POINT]).stdout == "bare\n"
+    node.run(["rmdir", f"{MOUNT_POINT}/bare"])
 
 
 def test_mount_comes_back(cluster, place):
@@ -90,11 +113,37 @@ def test_nothing_is_written_below_the_mount_point(cluster):
         finally:
             creator.kill()
     node.run(["rm", name])
-    node.run(["csvadm", "umount", MOUNT_POINT])
-    node.run(["mkdir", f"{MOUNT_POINT}/bare"])  # The bare directory is as it was.
-    assert node.run(["ls", MOUNT_POINT]).stdout == "bare\n"
-    node.run(["rmdir", f"{MOUNT_POINT}/bare"])
+    check_bare_directory(node)
     csvfs.mount(node, cluster.lun)
+
+
+@pytest.mark.parametrize("fault, reason, given_up", [("error=ENOMEM", "cannot mount on", False),
+                                                     ("signal=KILL", "died while it was mounting", True)])
+def test_nothing_is_written_there_after_the_new_mount_has_failed(cluster, fault, reason, given_up):
+    """The dead mount is gone by then."""
+    node = cluster.node("n1")
+    before = volume(node)
+    with traced(node, lockd_pids(node)[1], "-e", f"inject=mount:{fault}"):
+        kill_program(node, "csvfs")
+        cluster.wait_until("an attempt to fail", lambda: reason in (volume(node).get("reason") or ""), BACK_S)
+        assert node.run(["touch", f"{MOUNT_POINT}/created"], check=False).returncode == 1
+        if given_up:
+            check_bare_directory(node)
+    if not given_up:
+        wait_back(cluster, node, before)
+        check_bare_directory(node)
+    csvfs.mount(node, cluster.lun)
+
+
+def test_csvfs_that_cannot_serve_any_more_is_replaced(cluster):
+    """It must not unmount the volume, because programs would then write into the bare directory."""
+    node = cluster.node("n1")
+    before, pid = volume(node), pid_of(node, "csvfs")
+    with traced(node, pid, "-P", "/dev/fuse", "-e", "inject=read:error=EIO"):
+        node.run(["touch", f"{MOUNT_POINT}/created"], check=False)
+        wait_gone(node, [pid])
+    assert node.mounted(MOUNT_POINT)
+    wait_back(cluster, node, before)
 
 
 def test_a_volume_is_online_only_when_its_directory_is_mounted(cluster):

@@ -2,9 +2,10 @@
 /*
  * A file that is created in the bare directory lies on the host's own disk, and the new mount hides it.  So the dead
  * mount stays until its replacement is ready.  Linux 6.1 cannot swap two mounts in one step, so the bare directory is
- * immutable between the two calls, if its filesystem has that flag.
+ * immutable from the unmount until a mount succeeds or is given up, if its filesystem has that flag.  An extended
+ * attribute records that csvfs has set the flag, because the flag outlives a crash and a reboot.
  */
-#include "fs/fuse/dead_mount.h"
+#include "lib/host/dead_mount.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -15,9 +16,11 @@
 #include <sys/ioctl.h>
 #include <sys/mount.h>
 #include <sys/statvfs.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #define STACKED_MAX 16 /* dead mounts on one directory */
+#define MARK "trusted.csvfs.locked"
 
 static bool is_dead(const char *dir)
 {
@@ -42,37 +45,39 @@ static int open_bare(const char *dir)
 	return bare;
 }
 
-/* Returns whether the flag has changed. */
-static bool set_immutable(int fd, bool on)
+static bool set_flags(int fd, int flags)
 {
-	int flags;
-
-	if (ioctl(fd, FS_IOC_GETFLAGS, &flags) || (bool)(flags & FS_IMMUTABLE_FL) == on)
-		return false;
-	flags ^= FS_IMMUTABLE_FL;
 	return ioctl(fd, FS_IOC_SETFLAGS, &flags) == 0;
 }
 
-int csv_dead_mount_detach(const char *dir)
+/* An administrator's own flag gets no mark, so it stays. */
+static void lock_bare(const char *dir)
 {
-	int bare;
+	int bare = open_bare(dir), flags;
 
-	if (!is_dead(dir))
-		return -1;
-	bare = open_bare(dir);
-	if (bare >= 0 && !set_immutable(bare, true)) { /* An administrator's own flag stays. */
-		close(bare);
-		bare = -1;
-	}
-	for (unsigned i = 0; i < STACKED_MAX && is_dead(dir); i++)
-		umount2(dir, MNT_DETACH | UMOUNT_NOFOLLOW);
-	return bare;
-}
-
-void csv_dead_mount_replaced(int bare)
-{
 	if (bare < 0)
 		return;
-	set_immutable(bare, false);
+	if (!ioctl(bare, FS_IOC_GETFLAGS, &flags) && !(flags & FS_IMMUTABLE_FL) && !fsetxattr(bare, MARK, "", 0, 0))
+		set_flags(bare, flags | FS_IMMUTABLE_FL);
+	close(bare);
+}
+
+void csv_dead_mount_detach(const char *dir)
+{
+	if (is_dead(dir))
+		lock_bare(dir);
+	for (unsigned i = 0; i < STACKED_MAX && is_dead(dir); i++)
+		umount2(dir, MNT_DETACH | UMOUNT_NOFOLLOW);
+}
+
+void csv_dead_mount_unlock(const char *dir)
+{
+	int bare = open_bare(dir), flags;
+
+	if (bare < 0)
+		return;
+	if (fgetxattr(bare, MARK, NULL, 0) >= 0 && !ioctl(bare, FS_IOC_GETFLAGS, &flags) &&
+	    set_flags(bare, flags & ~FS_IMMUTABLE_FL))
+		fremovexattr(bare, MARK);
 	close(bare);
 }
