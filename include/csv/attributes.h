@@ -57,4 +57,8 @@
 #define CSV_XATTR_NEEDED_ALL "trusted.csvfs.needed"
 #define CSV_XATTR_NEEDED_FILE "trusted.csvfs.needed."
 
+/* ---- on the host's own filesystem ---- */
+
+#define CSV_XATTR_LOCKED "trusted.csvfs.locked"
+
 #endif

@@ -19,8 +19,9 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "csv/attributes.h"
+
 #define STACKED_MAX 16 /* dead mounts on one directory */
-#define MARK "trusted.csvfs.locked"
 
 static bool is_dead(const char *dir)
 {
@@ -57,7 +58,8 @@ static void lock_bare(const char *dir)
 
 	if (bare < 0)
 		return;
-	if (!ioctl(bare, FS_IOC_GETFLAGS, &flags) && !(flags & FS_IMMUTABLE_FL) && !fsetxattr(bare, MARK, "", 0, 0))
+	if (!ioctl(bare, FS_IOC_GETFLAGS, &flags) && !(flags & FS_IMMUTABLE_FL) &&
+	    !fsetxattr(bare, CSV_XATTR_LOCKED, "", 0, 0))
 		set_flags(bare, flags | FS_IMMUTABLE_FL);
 	close(bare);
 }
@@ -76,8 +78,8 @@ void csv_dead_mount_unlock(const char *dir)
 
 	if (bare < 0)
 		return;
-	if (fgetxattr(bare, MARK, NULL, 0) >= 0 && !ioctl(bare, FS_IOC_GETFLAGS, &flags) &&
+	if (fgetxattr(bare, CSV_XATTR_LOCKED, NULL, 0) >= 0 && !ioctl(bare, FS_IOC_GETFLAGS, &flags) &&
 	    set_flags(bare, flags & ~FS_IMMUTABLE_FL))
-		fremovexattr(bare, MARK);
+		fremovexattr(bare, CSV_XATTR_LOCKED);
 	close(bare);
 }

@@ -40,6 +40,7 @@ XATTR_EJECTED = "trusted.csvfs.ejected"
 XATTR_COPY = "trusted.csvfs.copy"
 XATTR_NEEDED_ALL = "trusted.csvfs.needed"
 XATTR_NEEDED_FILE = "trusted.csvfs.needed."
+XATTR_LOCKED = "trusted.csvfs.locked"
 IOC_IMAGE = 0xC1B04351
 IMAGE_INFO = 0x0
 IMAGE_MARK = 0x1
