@@ -329,12 +329,13 @@ def test_a_half_copied_checkpoint_replaces_no_disk(place, name, size, of_0_3):
     assert vm.get() == 1
 
 
-@pytest.mark.parametrize("script", ["rsync -I --inplace r.raw r.one.raw",
+@pytest.mark.parametrize("script", ["copy() { rsync -I --inplace r.raw r.one.raw; }; "
+                                    "copy || { chmod u+w r.one.raw; copy; chmod u-w r.one.raw; }",
                                     "chmod u+w r.one.raw; /usr/bin/python3 -c 'import os; "
                                     "[os.truncate(\"r.one.raw\", n) for n in (0, os.stat(\"r.raw\").st_size)]'"],
                          ids=["rsync", "truncate"])
 def test_an_overwritten_checkpoint_replaces_no_disk(place, script):
-    """rsync gives a file that it cannot open a write bit. The bit alone does no harm."""
+    """rsync 3.5 gives a file that it cannot open a write bit, but 3.2 does not. The bit alone does no harm."""
     vm = AnyVm(place)
     vm.do("create", "one")
     vm.set(2)
