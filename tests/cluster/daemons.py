@@ -60,8 +60,14 @@ def kill_pids(node, pids, seconds=10):
 
 def crash(node, pid=None, seconds=10):
     """SIGKILL to a csvfs alone. Returns when its successor runs, which need not serve the mount yet."""
-    others = set(node.named("csvfs"))
-    node.signal([pid or pid_of(node, "csvfs")], signal.SIGKILL)
+    def without_keeper():
+        """A new keeper is named csvfs for a moment. It becomes the successor, so it must not count as another one."""
+        named = set(node.named("csvfs"))
+        return (len(named) == 1 or named.isdisjoint(keepers_of(node, pid))) and named
+
+    pid = pid or pid_of(node, "csvfs")
+    others = wait_until("the keeper to have its own name", without_keeper, seconds * node.slowness)
+    node.signal([pid], signal.SIGKILL)
     return wait_until("a successor", lambda: set(node.named("csvfs")) - others, seconds * node.slowness,
                       every=0.01).pop()
 
