@@ -167,6 +167,8 @@ struct csv_bdev_ops {
 	enum csv_err (*pr_preempt)(struct csv_bdev *dev, uint64_t key, uint64_t victim, enum csv_pr_type type,
 				   bool *aborted);
 	enum csv_err (*pr_status)(struct csv_bdev *dev, struct csv_pr_status *st); /* READ KEYS + READ RESERVATION */
+	/* Optional.  After a read has met a conflict (lib/scsi/pr_moving.c).  True: the read may pass now. */
+	bool (*admit_reader)(struct csv_bdev *dev);
 	/* One SCSI command (lib/scsi/scsi.h), for probing; may be sent again if its answer is lost. NULL: no SCSI. */
 	enum csv_err (*scsi)(struct csv_bdev *dev, struct csv_scsi_cmd *cmd);
 	void (*set_guard)(struct csv_bdev *dev, const struct csv_bdev_guard *guard); /* copied; NULL: none */

@@ -451,6 +451,25 @@ static void disk_close(struct csv_bdev *dev)
 	destroy(d);
 }
 
+/* The kernel's sessions serve the whole host.  Only O_EXCL proves that no fenced mount can write through them. */
+static bool disk_admit_reader(struct csv_bdev *dev)
+{
+	struct disk_dev *d = (struct disk_dev *)dev;
+	bool needs_key;
+
+	if (!d->trail || !csv_guard_is_reader(&d->guard))
+		return false;
+	pthread_mutex_lock(&d->pr_lock);
+	needs_key = d->npaths && csv_pr_reader_needs_key(d->path[d->current % d->npaths]);
+	d->added_reader |= needs_key;
+	for (unsigned i = 0; needs_key && i < d->npaths; i++)
+		csv_pr_add_reader(d->path[i]);
+	if (d->npaths == 1)
+		csv_pr_tgtd_repair(d->path[0], CSV_PR_READER_KEY);
+	pthread_mutex_unlock(&d->pr_lock);
+	return true; /* A move may also have ended meanwhile. */
+}
+
 static const struct csv_bdev_ops disk_ops = {
 	.name = "disk",
 	.submit = csv_disk_submit,
@@ -458,6 +477,7 @@ static const struct csv_bdev_ops disk_ops = {
 	.pr_reserve = disk_pr_reserve,
 	.pr_preempt = disk_pr_preempt,
 	.pr_status = disk_pr_status,
+	.admit_reader = disk_admit_reader,
 	.scsi = disk_scsi,
 	.set_guard = disk_set_guard,
 	.capacity = disk_capacity,
@@ -534,18 +554,6 @@ static bool has_reservations(struct csv_bdev *dev)
 	err = remember(d);
 	pthread_mutex_unlock(&d->pr_lock);
 	return err != CSV_NOTSUP;
-}
-
-/* The kernel's sessions serve the whole host.  Only O_EXCL proves that no fenced mount can write through them. */
-static void add_reader(struct disk_dev *d)
-{
-	pthread_mutex_lock(&d->pr_lock);
-	d->added_reader = d->npaths && csv_pr_reader_needs_key(d->path[d->current % d->npaths]);
-	for (unsigned i = 0; d->added_reader && i < d->npaths; i++)
-		csv_pr_add_reader(d->path[i]);
-	if (d->npaths == 1)
-		csv_pr_tgtd_repair(d->path[0], CSV_PR_READER_KEY);
-	pthread_mutex_unlock(&d->pr_lock);
 }
 
 /* With a relay, `inner` is known to be a SCSI disk whose paths are all down. */
@@ -633,7 +641,7 @@ enum csv_err csv_bdev_disk_open(const char *path, unsigned flags, struct csv_bde
 		csv_disk_note_settled(d);
 		pthread_mutex_unlock(&d->lock);
 		csv_guard_set_trail(&d->guard, trail, csv_bdev_inherited.crashed);
-		add_reader(d);
+		disk_admit_reader(disk);
 	} else {
 		csv_bdev_trail_close(trail);
 	}

@@ -56,6 +56,11 @@ static enum csv_err iscsi_pr_register(struct csv_bdev *dev, uint64_t key)
 	return run_ctl(dev, &ctl);
 }
 
+static bool iscsi_admit_reader(struct csv_bdev *dev)
+{
+	return run_ctl(dev, &(struct iscsi_ctl){ .op = ISCSI_CTL_ADMIT_READER }) == CSV_OK;
+}
+
 static enum csv_err iscsi_pr_reserve(struct csv_bdev *dev, uint64_t key, enum csv_pr_type type)
 {
 	struct iscsi_ctl ctl = { .op = ISCSI_CTL_RESERVE, .key = key, .type = type };
@@ -237,11 +242,8 @@ static enum csv_err test_read(struct iscsi_dev *d, struct csv_why *why)
 	uint8_t block[CSV_BLOCK_SIZE];
 	enum csv_err err = csv_iscsi_read(d, 0, block, sizeof(block));
 
-	d->added_reader = (err == CSV_CONFLICT || (err == CSV_OK && d->port.tgtd)) && csv_pr_reader_needs_key(&d->port);
-	if (d->added_reader) {
-		csv_pr_add_reader(&d->port);
-		csv_pr_tgtd_repair(&d->port, CSV_PR_READER_KEY);
-	}
+	if (err == CSV_CONFLICT || (err == CSV_OK && d->port.tgtd))
+		csv_iscsi_admit_reader(d);
 	if (err != CSV_UNREACH)
 		return CSV_OK;
 	return csv_fail(why, CSV_UNREACH, "check the LUN's state on the target, or name another portal",
@@ -383,6 +385,7 @@ static const struct csv_bdev_ops iscsi_ops = {
 	.pr_reserve = iscsi_pr_reserve,
 	.pr_preempt = iscsi_pr_preempt,
 	.pr_status = iscsi_pr_status,
+	.admit_reader = iscsi_admit_reader,
 	.scsi = iscsi_scsi,
 	.set_guard = iscsi_set_guard,
 	.capacity = iscsi_capacity,

@@ -32,6 +32,11 @@ static enum csv_err keep_pr_status(struct csv_bdev *dev, struct csv_pr_status *s
 	return below_of(dev)->ops->pr_status(below_of(dev), st);
 }
 
+static bool keep_admit_reader(struct csv_bdev *dev)
+{
+	return below_of(dev)->ops->admit_reader(below_of(dev));
+}
+
 static enum csv_err keep_scsi(struct csv_bdev *dev, struct csv_scsi_cmd *cmd)
 {
 	return below_of(dev)->ops->scsi(below_of(dev), cmd);
@@ -106,6 +111,7 @@ static struct csv_bdev_ops ops_over(const struct csv_bdev_ops *below)
 		.pr_reserve = below->pr_reserve ? keep_pr_reserve : NULL,
 		.pr_preempt = below->pr_preempt ? keep_pr_preempt : NULL,
 		.pr_status = below->pr_status ? keep_pr_status : NULL,
+		.admit_reader = below->admit_reader ? keep_admit_reader : NULL,
 		.scsi = below->scsi ? keep_scsi : NULL,
 		.set_guard = below->set_guard ? keep_set_guard : NULL,
 		.capacity = keep_capacity,

@@ -10,6 +10,8 @@
 #include "lib/bdev/iov.h"
 #include "lib/bdev/progress.h"
 
+#define READER_TRIES 3 /* Each of two other hosts may remove the readers' key during one read. */
+
 struct csv_bdev_batch {
 	struct csv_bdev *dev;
 	bool paced;
@@ -125,7 +127,13 @@ static enum csv_err sync_one(struct csv_bdev *dev, enum csv_io_op op, uint64_t o
 
 enum csv_err csv_bdev_read(struct csv_bdev *dev, uint64_t off, void *buf, size_t len)
 {
-	return sync_one(dev, CSV_IO_READ, off, buf, len, 0);
+	for (unsigned tries = 1;; tries++) {
+		enum csv_err err = sync_one(dev, CSV_IO_READ, off, buf, len, 0);
+
+		if (err != CSV_CONFLICT || tries == READER_TRIES || !dev->ops->admit_reader ||
+		    !dev->ops->admit_reader(dev))
+			return err;
+	}
 }
 
 enum csv_err csv_bdev_write(struct csv_bdev *dev, uint64_t off, const void *buf, size_t len, unsigned flags)

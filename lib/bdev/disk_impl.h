@@ -129,7 +129,7 @@ struct disk_dev {
 	bool conflicted;            /* by a reservation conflict */
 	bool unknown_writes;        /* a write has failed with its path: its fate is unknown */
 	bool path_lost;             /* a path of a multipath device was lost under a write, and may keep its key */
-	bool added_reader;          /* at the open (lib/scsi/pr_moving.c) */
+	bool added_reader;          /* lib/scsi/pr_moving.c */
 	bool awaited;               /* this reconnect has reset the LUN for the old sessions' writes; only its thread uses it */
 	bool succeeds;              /* the trail is that of a crashed predecessor, until the takeover */
 	bool closing;

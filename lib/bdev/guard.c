@@ -266,7 +266,18 @@ void csv_guard_note_key(struct csv_guard *g, uint64_t key)
 {
 	pthread_mutex_lock(g->lock);
 	g->key = key;
+	g->had_key |= key != 0;
 	pthread_mutex_unlock(g->lock);
+}
+
+bool csv_guard_is_reader(struct csv_guard *g)
+{
+	bool is;
+
+	pthread_mutex_lock(g->lock);
+	is = !g->had_key && !g->has_owner;
+	pthread_mutex_unlock(g->lock);
+	return is;
 }
 
 unsigned csv_guard_timeout(struct csv_guard *g)

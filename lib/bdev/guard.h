@@ -116,6 +116,7 @@ struct csv_guard {
 	bool unconfirmed;            /* step 4 has run, and step 5 has not yet found the slot live */
 	bool other_lun;              /* another LUN has answered during this pause */
 	uint64_t key;                /* from the last successful pr_register(); 0: not registered */
+	bool had_key;                /* `key` has been other than 0 */
 	char direct_reason[160];     /* why the direct path was lost last */
 	bool redirected;             /* I/O was redirected last, and no return has begun */
 	uint64_t returned_ms;        /* when I/O last returned from a relay; 0: never */
@@ -179,6 +180,8 @@ void csv_guard_set_owner(struct csv_guard *g, const struct csv_bdev_guard *owner
 bool csv_guard_has_owner(struct csv_guard *g);
 uint64_t csv_guard_owner_key(struct csv_guard *g);
 void csv_guard_note_key(struct csv_guard *g, uint64_t key);
+/* The device has never had its own key.  Any other one may be fenced, and the readers' key would admit its writes. */
+bool csv_guard_is_reader(struct csv_guard *g);
 unsigned csv_guard_timeout(struct csv_guard *g); /* the path timeout, ms */
 /* Call this at least once a second.  It tells the owner if the path is still paused. */
 void csv_guard_tick(struct csv_guard *g, uint64_t now);

@@ -113,7 +113,7 @@ struct iscsi_cmd {
 };
 
 enum iscsi_ctl_op { ISCSI_CTL_REGISTER, ISCSI_CTL_RESERVE, ISCSI_CTL_PREEMPT, ISCSI_CTL_STATUS, ISCSI_CTL_SCSI,
-		    ISCSI_CTL_RESET, ISCSI_CTL_TAKE_OVER, ISCSI_CTL_CLAIM, ISCSI_CTL_COPY_LOGIN };
+		    ISCSI_CTL_RESET, ISCSI_CTL_TAKE_OVER, ISCSI_CTL_CLAIM, ISCSI_CTL_COPY_LOGIN, ISCSI_CTL_ADMIT_READER };
 
 /* A blocking operation of another thread, on its stack until `done`. */
 struct iscsi_ctl {
@@ -181,7 +181,7 @@ struct iscsi_dev {
 	uint64_t isid;              /* the same at each login: the target then ends the old session (RFC 7143 6.3.5) */
 	bool offers_chap;           /* see csv_iscsi_find_replacement() */
 	bool rdonly;
-	bool added_reader;          /* at the open (lib/scsi/pr_moving.c) */
+	bool added_reader;          /* lib/scsi/pr_moving.c */
 	bool inherited;             /* the session before a reload may still be registered */
 	bool single;                /* see csv_iscsi_open_single() */
 	enum iscsi_frames *frames;  /* see struct iscsi_login; valid during the open */
@@ -393,6 +393,8 @@ bool csv_iscsi_idle(struct iscsi_dev *d);
 /* ---- iscsi_pr.c ---- */
 /* Does ctl->op; false: the session was lost on the way, do it again. */
 bool csv_iscsi_pr_run(struct iscsi_dev *d, struct iscsi_ctl *ctl);
+/* Takes the readers' key.  False: the device does not need it, or may not have it. */
+bool csv_iscsi_admit_reader(struct iscsi_dev *d);
 void csv_iscsi_port_init(struct iscsi_dev *d);
 
 /* ---- iscsi_guard.c ---- */

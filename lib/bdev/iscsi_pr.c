@@ -157,6 +157,16 @@ static enum csv_err register_key(struct iscsi_dev *d, uint64_t key)
 	return err == CSV_OK ? err : csv_pr_register(&d->port, key);
 }
 
+bool csv_iscsi_admit_reader(struct iscsi_dev *d)
+{
+	if (!csv_guard_is_reader(&d->guard) || !csv_pr_reader_needs_key(&d->port))
+		return false;
+	d->added_reader = true;
+	csv_pr_add_reader(&d->port);
+	csv_pr_tgtd_repair(&d->port, CSV_PR_READER_KEY);
+	return true;
+}
+
 bool csv_iscsi_pr_run(struct iscsi_dev *d, struct iscsi_ctl *ctl)
 {
 	switch (ctl->op) {
@@ -188,6 +198,9 @@ bool csv_iscsi_pr_run(struct iscsi_dev *d, struct iscsi_ctl *ctl)
 		break;
 	case ISCSI_CTL_COPY_LOGIN:
 		csv_iscsi_copy_login(d, ctl->login);
+		break;
+	case ISCSI_CTL_ADMIT_READER:
+		ctl->err = csv_iscsi_admit_reader(d) ? CSV_OK : CSV_CONFLICT;
 		break;
 	}
 	if (ctl->err == CSV_UNREACH && d->up)

@@ -8,7 +8,7 @@
  *  - tgt refuses every RESERVE.  A host checks its own registration instead.
  *  - tgt ignores the moves of other hosts.  They need none, because the keys that they preempt are not the maker's.
  *  - tgt refuses reads without a key.  A new device registers the readers' key until it has its own.  That key names no
- *    host, so every fence removes it.
+ *    host, so every fence and every mount removes it.  The device takes it again when a read meets a conflict.
  *
  * A PREEMPT of the maker's key finishes the move: it makes its sender the maker, and sets the type.
  */

@@ -200,6 +200,24 @@ static void test_untyped_reader_leaves(void **state)
 	assert_int_equal(status().nkeys, 3);
 }
 
+/* A fence or another host's mount removes the readers' key.  A device that has had its own key does not take it. */
+static void test_reader_takes_its_key_again(void **state)
+{
+	struct csv_bdev *dev;
+	char buf[BLOCK];
+
+	make_untyped_maker(KEY(4));
+	dev = open_lun(TGT_LUN);
+	assert_int_equal(a.dev->ops->pr_preempt(a.dev, a.key, CSV_PR_READER_KEY, TYPE, NULL), CSV_OK);
+	assert_int_equal(status().nkeys, 4);
+	assert_int_equal(csv_bdev_read(dev, DATA * BLOCK, buf, BLOCK), CSV_OK);
+	assert_int_equal(dev->ops->pr_register(dev, KEY(5)), CSV_OK);
+	assert_int_equal(a.dev->ops->pr_preempt(a.dev, a.key, KEY(5), TYPE, NULL), CSV_OK);
+	assert_int_equal(csv_bdev_read(dev, DATA * BLOCK, buf, BLOCK), CSV_CONFLICT);
+	assert_int_equal(write_block(dev), CSV_CONFLICT);
+	csv_bdev_close(dev);
+}
+
 static void test_key_stays_if_the_type_cannot_be_set(void **state)
 {
 	struct csv_lent_port lent;
@@ -313,6 +331,7 @@ int main(void)
 		WITH_BYTE(test_new_maker_loses_its_type, 16),
 		WITH_BYTE(test_untyped_maker_unregisters, 16),
 		WITH_BYTE(test_untyped_reader_leaves, 16),
+		WITH_BYTE(test_reader_takes_its_key_again, 16),
 		WITH_BYTE(test_key_stays_if_the_type_cannot_be_set, 16),
 		WITH_BYTE(test_foreign_maker_keeps_its_key, 16),
 		WITH_BYTE(test_nodes_repair_at_once, 3),

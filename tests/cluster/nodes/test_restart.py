@@ -58,9 +58,11 @@ def restarting(cluster, node, place="RESTART.announced"):
     """csvfs has crashed, and its successor stands at the place."""
     hold_at(node, place)
     crash(node)
-    wait_held(cluster, node)
-    yield
-    let_go(node)
+    try:
+        wait_held(cluster, node)
+        yield
+    finally:
+        let_go(node)  # An agent that waits for a held csvfs cannot be killed.
 
 
 def is_waiting(agent):
