@@ -157,23 +157,23 @@ enum csv_err csv_session_adopt(struct csv_mount *m, int fd, struct csv_why *why)
 
 enum csv_err csv_session_open(struct csv_mount *m, bool replaces, struct csv_why *why)
 {
-	int fd;
+	int dead, fd, error;
 
 	m->se = new_session(m);
 	if (!m->se)
 		return csv_fail(why, CSV_INTERNAL, "", "libfuse cannot make a session");
-	if (replaces)
-		csv_dead_mount_detach(m->opts.dir);
+	dead = replaces ? csv_dead_mount_detach(m->opts.dir) : -1;
 	fd = mount_fuse(&m->opts);
+	error = errno;
+	csv_dead_mount_settle(m->opts.dir, dead, fd >= 0);
 	if (fd < 0) {
-		enum csv_err err = csv_fail(why, csv_err_from_errno(errno),
+		enum csv_err err = csv_fail(why, csv_err_from_errno(error),
 					    "see whether it is a directory, and whether you may mount there",
-					    "cannot mount on %s: %s", m->opts.dir, strerror(errno));
+					    "cannot mount on %s: %s", m->opts.dir, strerror(error));
 
 		csv_session_close(m);
 		return err;
 	}
-	csv_dead_mount_unlock(m->opts.dir);
 	m->visible = true;
 	if (attach(m->se, fd))
 		return CSV_OK;

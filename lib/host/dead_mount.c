@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0-or-later */
 /*
  * A file that is created in the bare directory lies on the host's own disk, and the new mount hides it.  So the dead
- * mount stays until its replacement is ready.  Linux 6.1 cannot swap two mounts in one step, so the bare directory is
- * immutable from the unmount until a mount succeeds or is given up, if its filesystem has that flag.  An extended
- * attribute records that csvfs has set the flag, because the flag outlives a crash and a reboot.
+ * mount stays until its replacement is ready, and returns if that fails.  Linux 6.1 cannot swap two mounts in one step,
+ * so the bare directory is immutable in between, if its filesystem has that flag.  An extended attribute records that
+ * csvfs has set the flag, because the flag outlives a crash and a reboot.
  */
 #include "lib/host/dead_mount.h"
 
@@ -64,12 +64,25 @@ static void lock_bare(const char *dir)
 	close(bare);
 }
 
-void csv_dead_mount_detach(const char *dir)
+int csv_dead_mount_detach(const char *dir)
 {
-	if (is_dead(dir))
-		lock_bare(dir);
+	int dead;
+
+	if (!is_dead(dir))
+		return -1;
+	dead = open_tree(AT_FDCWD, dir, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
+	lock_bare(dir);
 	for (unsigned i = 0; i < STACKED_MAX && is_dead(dir); i++)
 		umount2(dir, MNT_DETACH | UMOUNT_NOFOLLOW);
+	return dead;
+}
+
+void csv_dead_mount_settle(const char *dir, int dead, bool mounted)
+{
+	if (mounted || (dead >= 0 && !move_mount(dead, "", AT_FDCWD, dir, MOVE_MOUNT_F_EMPTY_PATH)))
+		csv_dead_mount_unlock(dir);
+	if (dead >= 0)
+		close(dead);
 }
 
 void csv_dead_mount_unlock(const char *dir)

@@ -117,13 +117,14 @@ def test_nothing_is_written_below_the_mount_point(cluster):
     csvfs.mount(node, cluster.lun)
 
 
-@pytest.mark.parametrize("fault, reason, given_up", [("error=ENOMEM", "cannot mount on", False),
-                                                     ("signal=KILL", "died while it was mounting", True)])
+@pytest.mark.parametrize("fault, reason, given_up", [
+    ("error=ENOMEM -e inject=fsetxattr:error=EOPNOTSUPP", "cannot mount on", False),
+    ("signal=KILL", "died while it was mounting", True)])
 def test_nothing_is_written_there_after_the_new_mount_has_failed(cluster, fault, reason, given_up):
-    """The dead mount is gone by then."""
+    """csvfs has detached the dead mount by then. In the first case, the host's filesystem has no attributes."""
     node = cluster.node("n1")
     before = volume(node)
-    with traced(node, lockd_pids(node)[1], "-e", f"inject=mount:{fault}"):
+    with traced(node, lockd_pids(node)[1], *f"-e inject=mount:{fault}".split()):
         kill_program(node, "csvfs")
         cluster.wait_until("an attempt to fail", lambda: reason in (volume(node).get("reason") or ""), BACK_S)
         assert node.run(["touch", f"{MOUNT_POINT}/created"], check=False).returncode == 1
