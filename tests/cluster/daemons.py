@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """The daemons of a node: which processes they are, and what befalls them. Works on the lab's machines, too."""
+import contextlib
 import signal
+import subprocess
 
 from harness import procs
 from harness.wait import wait_until
@@ -83,3 +85,15 @@ def stop_pids(node, pids, seconds=10):
     for pid in pids:
         wait_until(f"process {pid} of {node.name} to stand still", lambda p=pid: node.state_of(p) in procs.STOPPED,
                    seconds * node.slowness, every=0.01)
+
+
+@contextlib.contextmanager
+def traced(node, pid, *options):
+    """strace injects a fault into a running process and its new children."""
+    with node.popen(["strace", "-f", "-o", "/dev/null", "-p", str(pid), *options], stderr=subprocess.PIPE,
+                    text=True) as strace:
+        try:
+            assert "attached" in strace.stderr.readline()
+            yield
+        finally:
+            strace.terminate()

@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """LIO, the target of the Linux kernel."""
+from concurrent.futures import ThreadPoolExecutor
+
 import records
 from agents import Agent, Recorder
 from commands import adm, refused
-from daemons import crash
+from daemons import crash, traced
 from every_target import *  # noqa: F401, F403
 from every_target import cold_start, go_on, stop_and_verify
 from harness import csvfs
@@ -49,6 +51,16 @@ def test_clones_under_faults(cluster, place):
     before = used(cluster.node("n1"))
     Walk(cluster, place).run(steps=70, between_crashes=20)
     assert used(cluster.node("n1")) > before
+
+
+def test_lun_check_with_a_follower_while_reservations_are_saved_slowly(cluster):
+    """LIO hangs if a host is preempted while the change of its key is being saved."""
+    target, lun = cluster.target, cluster.instance.lun_url(2)
+    saved = target.shared / "pr" / f"aptpl_{target.serial(2)}"
+    with (traced(target, target.pid_of(target.role), "-P", saved, "-e", "inject=pwritev:delay_enter=400ms"),
+          ThreadPoolExecutor() as pool):
+        follower = pool.submit(adm, cluster.node("n3"), "lun", "check", lun, "--follow")
+        assert adm(cluster.node("n2"), "lun", "check", lun, "--lead")["fence"] and follower.result()["fence"]
 
 
 def test_lun_check_names_the_missing_folder(cluster):

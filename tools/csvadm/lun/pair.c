@@ -3,8 +3,8 @@
  * Tests a fence between two real hosts, on any transport.  The hosts talk only through their reservation keys.
  *
  *	1. The leader holds the reservation, and takes the key INVITE.
- *	2. The follower writes without a key, which must fail.  It registers, reserves and writes, and takes the key
- *READY.
+ *	2. The follower writes without a key, which must fail.  It registers, reserves, writes and unregisters.  Then
+ *	   it registers the key READY.
  *	3. The leader writes, fences that key, and takes the key FENCED.
  *	4. The follower writes, which must fail, and takes the key DONE.
  *	5. The leader takes the key BYE, and the follower unregisters.
@@ -112,6 +112,8 @@ static enum csv_err follow(struct probe *p, uint64_t number)
 	TRY(take_key(w, w->key));
 	if (csv_pr_reserve(&w->port, w->key, TYPE) == CSV_OK && csv_probe_write(p, w) == CSV_SCSI_GOOD)
 		results |= WROTE_WITH_KEY;
+	/* LIO shows a changed key before it has saved it, and can hang if that key is preempted.  A new one is safe. */
+	TRY(take_key(w, 0));
 	TRY(take_key(w, key_of(READY, results, number)));
 	TRY(await_key(p, key_of(FENCED, 0, number), UINT64_MAX, &key));
 	if (csv_probe_write(p, w) == CSV_SCSI_CONFLICT)
