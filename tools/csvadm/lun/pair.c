@@ -93,6 +93,11 @@ enum csv_err csv_probe_lead(struct probe *p)
 
 	TRY(take_key(&p->own, key_of(INVITE, 0, number)));
 	TRY(await_key(p, key_of(READY, 0, number), ~RESULT_BITS, &key));
+	/*
+	 * LIO shows a key before it has saved it and answered.  The fence would abort that REGISTER, and the follower
+	 * would send it again.  This host's own REGISTER is saved after it.
+	 */
+	TRY(take_key(&p->own, p->own.key));
 	wrote = csv_probe_write(p, &p->own) == CSV_SCSI_GOOD;
 	TRY(dev->ops->pr_preempt(dev, p->own.key, key, TYPE, NULL));
 	TRY(take_key(&p->own, key_of(FENCED, 0, number)));
@@ -112,7 +117,7 @@ static enum csv_err follow(struct probe *p, uint64_t number)
 	TRY(take_key(w, w->key));
 	if (csv_pr_reserve(&w->port, w->key, TYPE) == CSV_OK && csv_probe_write(p, w) == CSV_SCSI_GOOD)
 		results |= WROTE_WITH_KEY;
-	/* LIO shows a changed key before it has saved it, and can hang if that key is preempted.  A new one is safe. */
+	/* LIO can hang if a changed key is preempted while it is being saved.  A new registration is safe. */
 	TRY(take_key(w, 0));
 	TRY(take_key(w, key_of(READY, results, number)));
 	TRY(await_key(p, key_of(FENCED, 0, number), UINT64_MAX, &key));
