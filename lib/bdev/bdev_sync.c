@@ -15,12 +15,13 @@
 struct csv_bdev_batch {
 	struct csv_bdev *dev;
 	bool paced;
-	pthread_mutex_t lock; /* covers the next four */
+	pthread_mutex_t lock; /* covers the next five */
 	pthread_cond_t idle;
 	unsigned inflight;
 	uint64_t bytes;	      /* in flight */
 	enum csv_err err;     /* the first, but for those of patient requests that met LUNFULL */
 	bool full;	      /* there are such */
+	bool lost;	      /* a request has failed that is not sent again */
 	struct batch_io *ios; /* all, for the end; the caller's thread only */
 };
 
@@ -28,7 +29,7 @@ struct batch_io {
 	struct batch_io *next;
 	struct csv_io io;
 	struct iovec iov;
-	bool again; /* patient, and the LUN was full */
+	bool again; /* patient, and the LUN was full; or a read that has met a conflict */
 };
 
 static void batch_init(struct csv_bdev_batch *batch, struct csv_bdev *dev)
@@ -43,11 +44,13 @@ static void batch_done(struct csv_io *io, enum csv_err err)
 {
 	struct batch_io *b = csv_list_entry(io, struct batch_io, io);
 	struct csv_bdev_batch *batch = io->arg;
+	bool full = err == CSV_LUNFULL && (io->flags & CSV_IO_PATIENT);
 
 	csv_bdev_note_answer(err);
 	pthread_mutex_lock(&batch->lock);
-	b->again = err == CSV_LUNFULL && (io->flags & CSV_IO_PATIENT);
-	if (b->again)
+	b->again = full || (err == CSV_CONFLICT && io->op == CSV_IO_READ);
+	batch->lost |= err != CSV_OK && !b->again;
+	if (full)
 		batch->full = true;
 	else if (batch->err == CSV_OK)
 		batch->err = err;
@@ -92,16 +95,25 @@ static enum csv_err batch_drain(struct csv_bdev_batch *batch)
 	return err;
 }
 
-/* Waits for all, and for space if the patient ones lack it: what was refused is written again. */
+/* Waits for all.  It sends requests again when the LUN has space for them, or the device has the readers' key again. */
 static enum csv_err batch_end(struct csv_bdev_batch *batch)
 {
 	struct csv_space_wait wait = { 0 };
+	struct csv_bdev *dev = batch->dev;
+	unsigned tries = 1;
 	enum csv_err err;
 
-	while (err = batch_drain(batch), csv_bdev_wait_space(batch->dev, &wait, batch->err == CSV_OK ? err : CSV_OK))
+	for (;;) {
+		err = batch_drain(batch);
+		if (err == CSV_CONFLICT && !batch->lost && tries++ < READER_TRIES && dev->ops->admit_reader &&
+		    dev->ops->admit_reader(dev))
+			batch->err = CSV_OK;
+		else if (!csv_bdev_wait_space(dev, &wait, batch->err == CSV_OK ? err : CSV_OK))
+			break;
 		for (struct batch_io *b = batch->ios; b; b = b->next)
 			if (b->again)
 				batch_submit(batch, b);
+	}
 	pthread_cond_destroy(&batch->idle);
 	pthread_mutex_destroy(&batch->lock);
 	return err;
@@ -127,13 +139,7 @@ static enum csv_err sync_one(struct csv_bdev *dev, enum csv_io_op op, uint64_t o
 
 enum csv_err csv_bdev_read(struct csv_bdev *dev, uint64_t off, void *buf, size_t len)
 {
-	for (unsigned tries = 1;; tries++) {
-		enum csv_err err = sync_one(dev, CSV_IO_READ, off, buf, len, 0);
-
-		if (err != CSV_CONFLICT || tries == READER_TRIES || !dev->ops->admit_reader ||
-		    !dev->ops->admit_reader(dev))
-			return err;
-	}
+	return sync_one(dev, CSV_IO_READ, off, buf, len, 0);
 }
 
 enum csv_err csv_bdev_write(struct csv_bdev *dev, uint64_t off, const void *buf, size_t len, unsigned flags)
@@ -180,6 +186,7 @@ static enum csv_err batch_add(struct csv_bdev_batch *batch, enum csv_io_op op, u
 		pthread_mutex_lock(&batch->lock);
 		if (batch->err == CSV_OK)
 			batch->err = CSV_NOMEM;
+		batch->lost = true;
 		pthread_mutex_unlock(&batch->lock);
 		return CSV_NOMEM;
 	}

@@ -203,14 +203,19 @@ static void test_untyped_reader_leaves(void **state)
 /* A fence or another host's mount removes the readers' key.  A device that has had its own key does not take it. */
 static void test_reader_takes_its_key_again(void **state)
 {
+	struct csv_bdev_batch *batch;
 	struct csv_bdev *dev;
-	char buf[BLOCK];
+	char buf[BLOCK], second[BLOCK];
 
 	make_untyped_maker(KEY(4));
 	dev = open_lun(TGT_LUN);
 	assert_int_equal(a.dev->ops->pr_preempt(a.dev, a.key, CSV_PR_READER_KEY, TYPE, NULL), CSV_OK);
 	assert_int_equal(status().nkeys, 4);
-	assert_int_equal(csv_bdev_read(dev, DATA * BLOCK, buf, BLOCK), CSV_OK);
+	assert_int_equal(csv_bdev_batch_begin(dev, &batch), CSV_OK);
+	csv_bdev_batch_read(batch, DATA * BLOCK, buf, BLOCK);
+	csv_bdev_batch_read(batch, DATA * BLOCK, second, BLOCK);
+	assert_int_equal(csv_bdev_batch_wait(batch), CSV_OK);
+	assert_memory_equal(buf, second, BLOCK);
 	assert_int_equal(dev->ops->pr_register(dev, KEY(5)), CSV_OK);
 	assert_int_equal(a.dev->ops->pr_preempt(a.dev, a.key, KEY(5), TYPE, NULL), CSV_OK);
 	assert_int_equal(csv_bdev_read(dev, DATA * BLOCK, buf, BLOCK), CSV_CONFLICT);
