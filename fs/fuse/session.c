@@ -105,13 +105,14 @@ static const struct fuse_lowlevel_ops ops = {
  * csvfs calls mount(2) itself, because libfuse knows only some of the flags, and adds nosuid and nodev.  Returns the
  * open /dev/fuse, or -1 with errno.
  */
-static int mount_fuse(const struct csv_mount_opts *o)
+static int mount_fuse(const struct csv_mount_opts *o, bool replaces)
 {
+	bool covers = replaces && csv_dead_mount_prepare(o->dir);
 	char data[160];
 	struct statvfs st;
 	int fd, error;
 
-	if (statvfs(o->dir, &st)) /* do not cover a dead mount, whose stat may still be cached */
+	if (!covers && statvfs(o->dir, &st)) /* do not cover another dead mount, whose stat may still be cached */
 		return -1;
 	fd = open("/dev/fuse", O_RDWR | O_CLOEXEC);
 	if (fd < 0)
@@ -119,7 +120,8 @@ static int mount_fuse(const struct csv_mount_opts *o)
 	snprintf(data, sizeof(data),
 		 "fd=%d,rootmode=%o,user_id=%u,group_id=%u,allow_other,default_permissions,max_read=%u", fd, S_IFDIR,
 		 getuid(), getgid(), MAX_IO);
-	if (mount(o->lun, o->dir, "fuse.csvfs", o->flags, data) == 0)
+	if (mount(o->lun, o->dir, "fuse.csvfs", o->flags, data) == 0 &&
+	    (!covers || csv_dead_mount_remove_below(o->dir)))
 		return fd;
 	error = errno;
 	close(fd);
@@ -157,23 +159,21 @@ enum csv_err csv_session_adopt(struct csv_mount *m, int fd, struct csv_why *why)
 
 enum csv_err csv_session_open(struct csv_mount *m, bool replaces, struct csv_why *why)
 {
-	int dead, fd, error;
+	int fd;
 
 	m->se = new_session(m);
 	if (!m->se)
 		return csv_fail(why, CSV_INTERNAL, "", "libfuse cannot make a session");
-	dead = replaces ? csv_dead_mount_detach(m->opts.dir) : -1;
-	fd = mount_fuse(&m->opts);
-	error = errno;
-	csv_dead_mount_settle(m->opts.dir, dead, fd >= 0);
+	fd = mount_fuse(&m->opts, replaces);
 	if (fd < 0) {
-		enum csv_err err = csv_fail(why, csv_err_from_errno(error),
+		enum csv_err err = csv_fail(why, csv_err_from_errno(errno),
 					    "see whether it is a directory, and whether you may mount there",
-					    "cannot mount on %s: %s", m->opts.dir, strerror(error));
+					    "cannot mount on %s: %s", m->opts.dir, strerror(errno));
 
 		csv_session_close(m);
 		return err;
 	}
+	csv_dead_mount_unlock(m->opts.dir);
 	m->visible = true;
 	if (attach(m->se, fd))
 		return CSV_OK;

@@ -3,10 +3,12 @@
 #ifndef CSV_HOST_DEAD_MOUNT_H
 #define CSV_HOST_DEAD_MOUNT_H
 
-/* Detaches the dead mounts on `dir`.  The bare directory then refuses new files.  Returns a copy of one, or -1. */
-int csv_dead_mount_detach(const char *dir);
-/* Call this after mount(2).  If that has failed, the copy covers the directory again. */
-void csv_dead_mount_settle(const char *dir, int dead, bool mounted);
+/*
+ * Makes the bare directory refuse new files, and detaches the dead mounts on `dir`.  True: the directory cannot be
+ * locked, so one dead mount stays.  Mount on top of it, and then call csv_dead_mount_remove_below().
+ */
+bool csv_dead_mount_prepare(const char *dir);
+bool csv_dead_mount_remove_below(const char *dir); /* false with errno */
 /* Makes the bare directory writable again, also below a mount.  `dir` is a resolved path. */
 void csv_dead_mount_unlock(const char *dir);
 

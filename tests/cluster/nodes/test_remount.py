@@ -1,6 +1,5 @@
 # SPDX-License-Identifier: GPL-2.0-or-later
 """csvfs dies, its node does not: csvlockd mounts the volume again, without anybody's hand."""
-import contextlib
 import ctypes
 import os
 import signal
@@ -10,7 +9,7 @@ import pytest
 
 from agents import Agent, Recorder, errno_of
 from commands import adm, findings, volume
-from daemons import kill_pids, kill_program, lockd_pids, pid_of, server_at, wait_gone
+from daemons import kill_pids, kill_program, lockd_pids, pid_of, server_at, traced, wait_gone
 from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT
 from records import RECORDS, SIZE, SLOTS
@@ -18,6 +17,11 @@ from takeover import rejoined
 
 BACK_S = 60
 PR_SET_CHILD_SUBREAPER = 36
+NO_ATTRIBUTES = " -e inject=fsetxattr:error=EOPNOTSUPP"  # The host's filesystem has none.
+# Creates a file again and again, and fails if that has succeeded in the bare directory.
+CREATOR = ("import os, sys, time\nwhile not time.sleep(0.0001):\n"
+           "    try: file = os.open(sys.argv[1], os.O_CREAT)\n    except OSError: continue\n"
+           "    sys.exit(os.fstat(file).st_dev == os.stat('/run').st_dev)")
 
 
 def is_back(node, before):
@@ -29,18 +33,6 @@ def is_back(node, before):
 def wait_back(cluster, node, before):
     cluster.wait_until(f"the mount of {node.name} to come back", lambda: is_back(node, before), BACK_S)
     server_at(node, MOUNT_POINT)  # The process that has started it is named csvfs too, and ends a moment later.
-
-
-@contextlib.contextmanager
-def traced(node, pid, *options):
-    """strace injects a fault into a running process and its new children."""
-    with node.popen(["strace", "-f", "-o", "/dev/null", "-p", str(pid), *options], stderr=subprocess.PIPE,
-                    text=True) as strace:
-        try:
-            assert "attached" in strace.stderr.readline()
-            yield
-        finally:
-            strace.terminate()
 
 
 def check_bare_directory(node):
@@ -99,12 +91,9 @@ def test_nothing_is_written_below_the_mount_point(cluster):
     """A program creates a file again and again: through attempts that fail, and while the new mount takes the place."""
     node, name = cluster.node("n1"), f"{MOUNT_POINT}/created"
     before = volume(node)
-    script = ("import os, sys, time\nwhile not time.sleep(0.0001):\n"
-              "    try: file = os.open(sys.argv[1], os.O_CREAT)\n    except OSError: continue\n"
-              "    sys.exit(os.fstat(file).st_dev == os.stat('/run').st_dev)")
     cluster.lun_cut("n1")
     kill_program(node, "csvfs")
-    with node.popen(["/usr/bin/python3", "-c", script, name]) as creator:
+    with node.popen(["/usr/bin/python3", "-c", CREATOR, name]) as creator:
         try:
             cluster.wait_until("an attempt to fail", lambda: "iSCSI" in (volume(node).get("reason") or ""), BACK_S)
             cluster.lun_heal("n1")
@@ -117,14 +106,29 @@ def test_nothing_is_written_below_the_mount_point(cluster):
     csvfs.mount(node, cluster.lun)
 
 
+@pytest.mark.skipif(tuple(map(int, os.uname().release.split(".")[:2])) < (6, 5), reason="needs MOVE_MOUNT_BENEATH")
+def test_nothing_is_written_there_if_the_host_has_no_attributes(cluster):
+    node, name = cluster.node("n1"), f"{MOUNT_POINT}/created"
+    before = volume(node)
+    with traced(node, lockd_pids(node)[1], *f"-e inject=umount2:delay_exit=100ms{NO_ATTRIBUTES}".split()):
+        kill_program(node, "csvfs")
+        node.run(["/usr/bin/python3", "-c", CREATOR, name], timeout=BACK_S)
+    wait_back(cluster, node, before)
+    node.run(["rm", name])
+    check_bare_directory(node)
+    csvfs.mount(node, cluster.lun)
+
+
 @pytest.mark.parametrize("fault, reason, given_up", [
-    ("error=ENOMEM -e inject=fsetxattr:error=EOPNOTSUPP", "cannot mount on", False),
-    ("signal=KILL", "died while it was mounting", True)])
+    ("mount:error=ENOMEM", "cannot mount on", False),
+    ("mount:signal=KILL", "died while it was mounting", True),
+    ("mount:error=ENOMEM" + NO_ATTRIBUTES, "cannot mount on", True),
+    ("mount:signal=KILL" + NO_ATTRIBUTES, "died while it was mounting", False)],
+    ids=["refused", "killed", "refused-no-attributes", "killed-no-attributes"])
 def test_nothing_is_written_there_after_the_new_mount_has_failed(cluster, fault, reason, given_up):
-    """csvfs has detached the dead mount by then. In the first case, the host's filesystem has no attributes."""
     node = cluster.node("n1")
     before = volume(node)
-    with traced(node, lockd_pids(node)[1], *f"-e inject=mount:{fault}".split()):
+    with traced(node, lockd_pids(node)[1], *f"-e inject={fault}".split()):
         kill_program(node, "csvfs")
         cluster.wait_until("an attempt to fail", lambda: reason in (volume(node).get("reason") or ""), BACK_S)
         assert node.run(["touch", f"{MOUNT_POINT}/created"], check=False).returncode == 1
@@ -133,6 +137,19 @@ def test_nothing_is_written_there_after_the_new_mount_has_failed(cluster, fault,
     if not given_up:
         wait_back(cluster, node, before)
         check_bare_directory(node)
+    csvfs.mount(node, cluster.lun)
+
+
+def test_dead_mounts_go_without_attributes_on_an_old_kernel(cluster):
+    """The first attempt dies with its mount on top of the dead one. Linux 6.1 refuses MOVE_MOUNT_BENEATH."""
+    node = cluster.node("n1")
+    before, lockd = volume(node), lockd_pids(node)[1]
+    with traced(node, lockd, *f"-e inject=umount2:error=EINTR:signal=KILL{NO_ATTRIBUTES}".split()):
+        kill_program(node, "csvfs")
+        cluster.wait_until("an attempt to die", lambda: "while it was" in (volume(node).get("reason") or ""), BACK_S)
+    with traced(node, lockd, *f"-e inject=move_mount:error=EINVAL:when=1{NO_ATTRIBUTES}".split()):
+        wait_back(cluster, node, before)
+    check_bare_directory(node)
     csvfs.mount(node, cluster.lun)
 
 
