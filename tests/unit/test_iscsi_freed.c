@@ -211,6 +211,9 @@ static void test_reader_takes_its_key_again(void **state)
 	dev = open_lun(TGT_LUN);
 	assert_int_equal(a.dev->ops->pr_preempt(a.dev, a.key, CSV_PR_READER_KEY, TYPE, NULL), CSV_OK);
 	assert_int_equal(status().nkeys, 4);
+	assert_int_equal(csv_bdev_read(dev, DATA * BLOCK, buf, BLOCK), CSV_OK);
+	assert_int_equal(a.dev->ops->pr_preempt(a.dev, a.key, CSV_PR_READER_KEY, TYPE, NULL), CSV_OK);
+	assert_int_equal(status().nkeys, 4);
 	assert_int_equal(csv_bdev_batch_begin(dev, &batch), CSV_OK);
 	csv_bdev_batch_read(batch, DATA * BLOCK, buf, BLOCK);
 	csv_bdev_batch_read(batch, DATA * BLOCK, second, BLOCK);
