@@ -205,6 +205,7 @@ struct csv_mount {
 	const struct csv_view_ops *view_ops;
 	struct csv_vms *vms;
 	struct fuse_session *se;
+	bool covers_dead; /* a dead mount stays below this one (lib/host/dead_mount.h) */
 	_Atomic bool visible; /* this process has mounted the directory; a successor has `resumed` instead */
 	_Atomic unsigned long flags;		 /* opts.flags, or those of the last remount */
 	struct csv_idle *idle;			 /* while the session is served */

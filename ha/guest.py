@@ -45,16 +45,22 @@ def replace(path: Path, text: str) -> None:
 
 
 def csvfs_mounts(pid: int | str = "self") -> list[tuple[str, str, str]]:
-    """The id, device and directory of each csvfs mount that the process sees (proc_pid_mountinfo(5))."""
-    found = []
+    """The id, device and directory of each csvfs mount that the process sees (proc_pid_mountinfo(5)).
+
+    A mount directly below another one of its LUN is left out, because it is dead (lib/host/dead_mount.h).
+    """
+    found, replaced = [], set()
     for line in read(f"/proc/{pid}/mountinfo").split("\n"):
         mount, _, filesystem = line.partition(" - ")
         if filesystem.startswith("fuse.csvfs "):
-            number, _, device, _, directory = mount.split(" ")[:5]
+            number, parent, device, _, directory = mount.split(" ")[:5]
+            lun = filesystem.split(" ")[1]
             for char in " \t\n\\":
                 directory = directory.replace(f"\\{ord(char):03o}", char)
-            found.append((number, device, directory))
-    return found
+            found.append((number, device, directory, lun))
+            replaced.add((parent, directory, lun))
+    return [(number, device, directory) for number, device, directory, lun in found
+            if (number, directory, lun) not in replaced]
 
 
 class Qemu(NamedTuple):

@@ -25,6 +25,7 @@
 #include "fs/fuse/wire.h"
 #include "lib/base/log.h"
 #include "lib/host/dead_mount.h"
+#include "lib/host/mount_table.h"
 #include "lib/host/mountfile.h"
 
 #define MAX_IO SLOT_DATA_MAX
@@ -120,8 +121,7 @@ static int mount_fuse(const struct csv_mount_opts *o, bool replaces)
 	snprintf(data, sizeof(data),
 		 "fd=%d,rootmode=%o,user_id=%u,group_id=%u,allow_other,default_permissions,max_read=%u", fd, S_IFDIR,
 		 getuid(), getgid(), MAX_IO);
-	if (mount(o->lun, o->dir, "fuse.csvfs", o->flags, data) == 0 &&
-	    (!covers || csv_dead_mount_remove_below(o->dir)))
+	if (mount(o->lun, o->dir, "fuse.csvfs", o->flags, data) == 0)
 		return fd;
 	error = errno;
 	close(fd);
@@ -152,6 +152,7 @@ static bool attach(struct fuse_session *se, int fd)
 
 enum csv_err csv_session_adopt(struct csv_mount *m, int fd, struct csv_why *why)
 {
+	m->covers_dead = csv_mount_depth(m->opts.dir) > 1;
 	m->se = new_session(m);
 	return m->se && attach(m->se, fd) ? CSV_OK
 					  : csv_fail(why, CSV_INTERNAL, "", "libfuse cannot take the mount over");
@@ -174,6 +175,7 @@ enum csv_err csv_session_open(struct csv_mount *m, bool replaces, struct csv_why
 		return err;
 	}
 	csv_dead_mount_unlock(m->opts.dir);
+	m->covers_dead = csv_mount_depth(m->opts.dir) > 1;
 	m->visible = true;
 	if (attach(m->se, fd))
 		return CSV_OK;
@@ -200,6 +202,10 @@ void csv_session_close(struct csv_mount *m)
 	fuse_session_destroy(m->se); /* first, so that the unmount does not wait for an answer from us */
 	m->se = NULL;
 	/* If the mount has a file, csvlockd replaces it.  Until then it keeps programs out of the bare directory. */
-	if (mounted && csv_mountfile_read(m->opts.run_dir, m->opts.dir, &file) != CSV_OK)
+	if (csv_mountfile_read(m->opts.run_dir, m->opts.dir, &file) == CSV_OK)
+		return;
+	if (mounted)
 		umount2(m->opts.dir, MNT_DETACH | UMOUNT_NOFOLLOW);
+	if (m->covers_dead)
+		csv_dead_mount_remove(m->opts.dir);
 }

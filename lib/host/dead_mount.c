@@ -4,8 +4,7 @@
  * mount stays until its replacement is ready, and the bare directory is immutable between umount(2) and mount(2).  An
  * extended attribute records that csvfs has set the flag, because the flag outlives a crash and a reboot.
  *
- * If the host's filesystem lacks the flag or attributes, the new mount is made on top of the dead one, and then moved
- * beneath it.  That needs Linux 6.5.  An older kernel leaves the directory open between two system calls.
+ * If the host's filesystem lacks the flag or attributes, one dead mount stays below the new one until that ends.
  */
 #include "lib/host/dead_mount.h"
 
@@ -23,12 +22,6 @@
 
 #include "csv/attributes.h"
 #include "lib/host/mount_table.h"
-
-#ifndef MOVE_MOUNT_BENEATH
-#define MOVE_MOUNT_BENEATH 0x200
-#endif
-
-#define STACKED_MAX 16 /* dead mounts on one directory */
 
 static bool is_dead(const char *dir)
 {
@@ -73,45 +66,23 @@ static bool lock_bare(const char *dir)
 	return locked;
 }
 
-static bool detach_top(const char *dir)
+static void detach_dead(const char *dir, unsigned keep)
 {
-	return umount2(dir, MNT_DETACH | UMOUNT_NOFOLLOW) == 0;
+	for (unsigned n = csv_mount_depth(dir); n > keep && is_dead(dir); n--)
+		umount2(dir, MNT_DETACH | UMOUNT_NOFOLLOW);
 }
 
 bool csv_dead_mount_prepare(const char *dir)
 {
-	unsigned stacked = 0;
+	bool stays = is_dead(dir) && !lock_bare(dir);
 
-	if (!is_dead(dir))
-		return false;
-	if (lock_bare(dir)) {
-		for (unsigned i = 0; i < STACKED_MAX && is_dead(dir); i++)
-			detach_top(dir);
-		return false;
-	}
-	csv_mount_each(m, 0)
-		stacked += m->csvfs && !strcmp(m->dir, dir);
-	for (; stacked > 1 && is_dead(dir); stacked--)
-		detach_top(dir);
-	return is_dead(dir);
+	detach_dead(dir, stays);
+	return stays;
 }
 
-bool csv_dead_mount_remove_below(const char *dir)
+void csv_dead_mount_remove(const char *dir)
 {
-	int fresh = open_tree(AT_FDCWD, dir, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC), error;
-	bool done;
-
-	if (fresh < 0)
-		return false;
-	done = detach_top(dir);
-	if (done && !move_mount(fresh, "", AT_FDCWD, dir, MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_BENEATH))
-		done = detach_top(dir);
-	else if (done)
-		done = detach_top(dir) && !move_mount(fresh, "", AT_FDCWD, dir, MOVE_MOUNT_F_EMPTY_PATH);
-	error = errno;
-	close(fresh);
-	errno = error;
-	return done;
+	detach_dead(dir, 0);
 }
 
 void csv_dead_mount_unlock(const char *dir)

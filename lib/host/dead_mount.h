@@ -5,10 +5,10 @@
 
 /*
  * Makes the bare directory refuse new files, and detaches the dead mounts on `dir`.  True: the directory cannot be
- * locked, so one dead mount stays.  Mount on top of it, and then call csv_dead_mount_remove_below().
+ * locked, so one dead mount stays.  Mount on top of it, and call csv_dead_mount_remove() after the unmount.
  */
 bool csv_dead_mount_prepare(const char *dir);
-bool csv_dead_mount_remove_below(const char *dir); /* false with errno */
+void csv_dead_mount_remove(const char *dir);
 /* Makes the bare directory writable again, also below a mount.  `dir` is a resolved path. */
 void csv_dead_mount_unlock(const char *dir);
 

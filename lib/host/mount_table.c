@@ -30,22 +30,50 @@ struct csv_mount_table *csv_mount_table_read(pid_t pid)
 	return NULL;
 }
 
+static bool is_csvfs(struct libmnt_fs *fs)
+{
+	const char *type = mnt_fs_get_fstype(fs);
+
+	return type && !strcmp(type, CSV_MOUNT_TYPE);
+}
+
+static bool is_replaced(struct libmnt_table *mounts, struct libmnt_fs *fs)
+{
+	struct libmnt_fs *over;
+
+	return is_csvfs(fs) && !mnt_table_over_fs(mounts, fs, &over) && is_csvfs(over) &&
+	       mnt_fs_streq_srcpath(over, mnt_fs_get_srcpath(fs));
+}
+
 const struct csv_mount_entry *csv_mount_table_next(struct csv_mount_table *table)
 {
 	struct libmnt_fs *fs;
-	const char *source, *dir, *type;
+	const char *source, *dir;
 
-	if (!table || mnt_table_next_fs(table->mounts, table->position, &fs))
-		return NULL;
+	do {
+		if (!table || mnt_table_next_fs(table->mounts, table->position, &fs))
+			return NULL;
+	} while (is_replaced(table->mounts, fs));
 	source = mnt_fs_get_source(fs);
 	dir = mnt_fs_get_target(fs);
-	type = mnt_fs_get_fstype(fs);
 	table->entry = (struct csv_mount_entry){ .source = source ? source : "",
 						 .dir = dir ? dir : "",
-						 .csvfs = type && !strcmp(type, CSV_MOUNT_TYPE),
+						 .csvfs = is_csvfs(fs),
 						 .device = mnt_fs_get_devno(fs),
 						 .id = (unsigned)mnt_fs_get_id(fs) };
 	return &table->entry;
+}
+
+unsigned csv_mount_depth(const char *dir)
+{
+	struct csv_mount_table *table = csv_mount_table_read(0);
+	struct libmnt_fs *fs;
+	unsigned depth = 0;
+
+	while (table && !mnt_table_next_fs(table->mounts, table->position, &fs))
+		depth += is_csvfs(fs) && mnt_fs_streq_target(fs, dir);
+	csv_mount_table_free(table);
+	return depth;
 }
 
 void csv_mount_table_free(struct csv_mount_table *table)

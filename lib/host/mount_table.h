@@ -30,10 +30,12 @@ struct csv_mount_table;
 struct csv_mount_table *csv_mount_table_read(pid_t pid);
 /*
  * The next entry in the kernel's order, or NULL.  Of several mounts on one directory, the last is on top.  The entry is
- * valid until the next call.
+ * valid until the next call.  A csvfs mount directly below another one of its LUN is left out (dead_mount.h).
  */
 const struct csv_mount_entry *csv_mount_table_next(struct csv_mount_table *table);
 void csv_mount_table_free(struct csv_mount_table *table);
+/* The number of csvfs mounts that the caller has on a directory, also those that the table leaves out. */
+unsigned csv_mount_depth(const char *dir);
 
 static inline void csv_mount_table_drop(struct csv_mount_table **table)
 {

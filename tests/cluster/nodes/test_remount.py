@@ -9,7 +9,7 @@ import pytest
 
 from agents import Agent, Recorder, errno_of
 from commands import adm, findings, volume
-from daemons import kill_pids, kill_program, lockd_pids, pid_of, server_at, traced, wait_gone
+from daemons import kill_pids, kill_program, lockd_pids, pid_of, server_at, stop_pids, traced, wait_gone
 from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT
 from records import RECORDS, SIZE, SLOTS
@@ -106,7 +106,6 @@ def test_nothing_is_written_below_the_mount_point(cluster):
     csvfs.mount(node, cluster.lun)
 
 
-@pytest.mark.skipif(tuple(map(int, os.uname().release.split(".")[:2])) < (6, 5), reason="needs MOVE_MOUNT_BENEATH")
 def test_nothing_is_written_there_if_the_host_has_no_attributes(cluster):
     node, name = cluster.node("n1"), f"{MOUNT_POINT}/created"
     before = volume(node)
@@ -140,16 +139,30 @@ def test_nothing_is_written_there_after_the_new_mount_has_failed(cluster, fault,
     csvfs.mount(node, cluster.lun)
 
 
-def test_dead_mounts_go_without_attributes_on_an_old_kernel(cluster):
-    """The first attempt dies with its mount on top of the dead one. Linux 6.1 refuses MOVE_MOUNT_BENEATH."""
+@pytest.mark.parametrize("how", ["csvadm", "umount(2)", "SIGTERM", "dead"])
+def test_dead_mount_below_goes_with_the_unmount(cluster, how):
+    """The host has no attributes. Dead mounts do not pile up, and commands see one volume."""
     node = cluster.node("n1")
-    before, lockd = volume(node), lockd_pids(node)[1]
-    with traced(node, lockd, *f"-e inject=umount2:error=EINTR:signal=KILL{NO_ATTRIBUTES}".split()):
+    with traced(node, lockd_pids(node)[1], *NO_ATTRIBUTES.split()):
+        for _ in range(2):
+            before = volume(node)
+            kill_program(node, "csvfs")
+            wait_back(cluster, node, before)
+    assert node.run(["grep", "-c", MOUNT_POINT, "/proc/mounts"]).stdout == "2\n"
+    assert len(adm(node, "node", "reload")["volumes"]) == 1
+    pid, lockd = server_at(node, MOUNT_POINT), lockd_pids(node)
+    if how == "dead":
+        stop_pids(node, lockd)
         kill_program(node, "csvfs")
-        cluster.wait_until("an attempt to die", lambda: "while it was" in (volume(node).get("reason") or ""), BACK_S)
-    with traced(node, lockd, *f"-e inject=move_mount:error=EINVAL:when=1{NO_ATTRIBUTES}".split()):
-        wait_back(cluster, node, before)
-    check_bare_directory(node)
+        node.run(["csvadm", "umount", MOUNT_POINT])
+        node.signal(lockd, signal.SIGCONT)
+    elif how == "SIGTERM":
+        node.signal([pid], signal.SIGTERM)
+    else:
+        node.run(["csvadm", "umount", MOUNT_POINT] if how == "csvadm" else ["umount", "--internal-only", MOUNT_POINT])
+    wait_gone(node, [pid])
+    assert not node.mounted(MOUNT_POINT)
+    cluster.wait_until("csvlockd to forget it", lambda: volume(node) == {}, 20)
     csvfs.mount(node, cluster.lun)
 
 

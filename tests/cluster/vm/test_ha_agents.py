@@ -6,7 +6,8 @@ import pytest
 
 from agents import Agent, errno_of, holder
 from commands import adm, findings, volume
-from daemons import crash, keepers_of, kill_pids, kill_program, pid_of, server_at, stop_pids, wait_gone
+from daemons import crash, keepers_of, kill_pids, kill_program, lockd_pids, pid_of, server_at, stop_pids, traced
+from daemons import wait_gone
 from harness import csvfs
 from harness.instance import BIN, MOUNT_POINT, ROOT
 from harness.wait import Strict
@@ -152,6 +153,25 @@ def test_stop_does_not_fail_for_its_parameters(cluster, nodes, tmp_path):  # noq
     n1.run(["env", "OCF_RESOURCE_INSTANCE=csvfs-vm-web1", "OCF_RESKEY_shutdown_timeout=soon",
             "OCF_RESKEY_CRM_meta_timeout=1000", f"{AGENTS}/vm", "stop"])
     assert not qemus(cluster, "web1")
+
+
+@pytest.mark.qemu
+def test_vm_on_a_dead_mount_below_the_new_one_has_failed(cluster, nodes, tmp_path):  # noqa: F811
+    """The dead mount stays, because the host's filesystem has no attributes. The VM has no mark, so nobody ends it."""
+    n1 = nodes[0]
+    create(n1, tmp_path, "web1")
+    csvadm(n1, "vm", "start", "web1")
+    before = volume(n1)
+    with traced(n1, lockd_pids(n1)[1], "-e", "inject=fsetxattr:error=EOPNOTSUPP"):
+        kill_program(n1, "csvfs")
+        cluster.wait_until("the mount to come back", lambda: (now := volume(n1)).get("state") == "online" and
+                           (now["slot"], now["incarnation"]) != (before["slot"], before["incarnation"]), WAIT_S)
+    assert qemus(cluster, "web1") and act(n1, "monitor") == FAILED
+    assert act(n1, "stop", shutdown_timeout="0") == SUCCESS
+    assert act(n1, "start") == SUCCESS and act(n1, "monitor") == SUCCESS
+    assert act(n1, "stop", shutdown_timeout="0") == SUCCESS
+    n1.run(["csvadm", "umount", MOUNT_POINT])
+    csvfs.mount(n1, cluster.lun)
 
 
 # Safety rules: A2, A3, A4

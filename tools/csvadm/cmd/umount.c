@@ -15,6 +15,7 @@
 #include "lib/base/files.h"
 #include "lib/client/farewell.h"
 #include "lib/host/dead_mount.h"
+#include "lib/host/mount_table.h"
 #include "lib/host/mountfile.h"
 #include "tools/csvadm/cli/ask.h"
 #include "tools/csvadm/csvadm.h"
@@ -52,13 +53,18 @@ static void see_whether_dead(const struct csv_call *c, struct place *p)
 
 static enum csv_err unmount(struct csv_call *c, const struct place *p)
 {
+	bool covers_dead = csv_mount_depth(p->dir) > 1;
+
 	if (p->dead) {
 		csv_mountfile_remove(c->run_dir, p->dir);
 		csv_dead_mount_unlock(p->dir);
 	}
 	/* Nobody who has something open in a dead mount can make use of it; and csvlockd may have taken it away. */
-	if (!umount2(p->dir, UMOUNT_NOFOLLOW | p->flags | (p->dead ? MNT_DETACH : 0)) || (p->dead && errno == EINVAL))
+	if (!umount2(p->dir, UMOUNT_NOFOLLOW | p->flags | (p->dead ? MNT_DETACH : 0)) || (p->dead && errno == EINVAL)) {
+		if (covers_dead)
+			csv_dead_mount_remove(p->dir);
 		return CSV_OK;
+	}
 	if (errno == EBUSY)
 		return csv_fail(&c->why, CSV_BUSY, "close what is open there (csvadm handle list, fuser -vm)",
 				"%s is in use", p->dir);
