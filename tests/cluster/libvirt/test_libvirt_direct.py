@@ -145,14 +145,16 @@ def does_more_rounds(web1):
     assert "\nE " not in web1.log.read_text()
 
 
-def linux_xml(node, web1, place, kinds, words=""):
+def linux_xml(hosts, web1, place, kinds, words=""):  # noqa: F811
     """A guest that exercises one direct disk of each kind. Returns the XML and the disks."""
-    disks = [make_disk(node, f"{place}/linux", kind, 64 << 20) for kind in kinds]
-    node.run(["cp", paths.KERNEL, paths.INITRD, place])
+    disks = [make_disk(hosts[0].node, f"{place}/linux", kind, 64 << 20) for kind in kinds]
     text = with_direct_disks(domain_xml("web1", [], web1.log), "web1", **dict(zip(("vda", "vdb"), disks)))
     text = text.replace("'MiB'>32<", "'MiB'>256<")
-    text = text.replace("</os>", f"<kernel>{place}/{paths.KERNEL.name}</kernel><initrd>{place}/{paths.INITRD.name}"
-                                 f"</initrd><cmdline>{linux.append_line()} csv.exercise=1 {words}</cmdline></os>")
+    # QEMU maps vmlinux. On the volume it would read 14,000 pages one by one, which a busy machine does too slowly.
+    for host in hosts:
+        host.node.run(["cp", paths.KERNEL, paths.INITRD, "/run"])
+    text = text.replace("</os>", f"<kernel>/run/{paths.KERNEL.name}</kernel><initrd>/run/{paths.INITRD.name}</initrd>"
+                                 f"<cmdline>{linux.append_line()} csv.exercise=1 {words}</cmdline></os>")
     return re.sub("<serial .*", "<serial type='unix'><source mode='bind' path='/run/web1.serial'/>"
                                 f"<log file='{web1.log}' append='on'/></serial>", text), disks
 
@@ -170,7 +172,7 @@ def greeted(node, web1):
 def test_linux_outlives_its_use_of_a_private_dimm(hosts, web1, place, tmp_path, zone):  # noqa: F811
     """Movable memory gets the buffers of programs. The kernel's memory also gets the rings."""
     n1, n2 = hosts
-    text, _ = linux_xml(n1.node, web1, place, ["raw"], f"memhp_default_state={zone}")
+    text, _ = linux_xml(hosts, web1, place, ["raw"], f"memhp_default_state={zone}")
     web1.xml.write_text(text.replace("</features>", "</features>" + SLOTS.replace("'32'", "'256'")))
     (tmp_path / "dimm.xml").write_text(PRIVATE_DIMM.replace(">2<", ">128<"))
     n1.virsh("define", web1.xml)
@@ -196,7 +198,7 @@ def test_linux_outlives_its_use_of_a_private_dimm(hosts, web1, place, tmp_path, 
 
 def test_linux_sees_its_disks_grow(hosts, web1, place):  # noqa: F811
     n1, n2 = (host.node for host in hosts)
-    text, disks = linux_xml(n1, web1, place, ["raw", "vhdx"])
+    text, disks = linux_xml(hosts, web1, place, ["raw", "vhdx"])
     web1.xml.write_text(text.replace("<vcpu>1<", "<vcpu current='1'>2<"))
     hosts[0].virsh("create", web1.xml)
     with greeted(n1, web1):
